@@ -3,7 +3,7 @@
 //
 // A connection carries one request, a JSON object on one line whose "op" names a service. The
 // response is a series of objects with an "event", of which "done" or "error" is the last. An error
-// has "exit_code" (base/exit_code.h), "message" and, since 0.3.0, "cause", which may be empty. A
+// has "exit_code" (base/exit_code.h), "message" and "cause", which may be empty. A
 // change is on disk when "done" or "ready" is sent.
 //
 // agent/requests.h declares the requests, and the header of each service their events. Strings may

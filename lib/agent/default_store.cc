@@ -43,9 +43,7 @@ Result<std::filesystem::path> claim_default_store(Fd& claim) {
     return own / "store";
   }
   // The store has a lock of its own, so an agent can start without the claim, as on a full disk.
-  // An agent of version 0.4.0 holds only that lock.
-  const auto store = lock_file(folder / "store" / "lock");
-  if (lock && (store || store.error().cause != Cause::kInUse)) claim = *std::move(lock);
+  if (lock) claim = *std::move(lock);
   if (claim && user != host_name())
     (void)write_private_file(folder / "host", host_name(), Replace::kYes);
   return folder / "store";

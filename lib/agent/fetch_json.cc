@@ -45,12 +45,8 @@ FetchRequest FetchRequest::of(const engine::Request& request, const engine::Atte
   } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     fetch.url = url->url;
     if (url->sha256) fetch.sha256 = url->sha256->hex();
-    // An agent that knows this key also knows the schemes other than HTTP.
     const origin::Caller caller = url->caller ? *url->caller : origin::Caller();
-    if (!nlohmann::json(caller).empty() || origin::scheme_traits(url->url).lists_files)
-      fetch.caller = caller;
-    const auto bucket = origin::parse_bucket_url(url->url);
-    fetch.gs_or_az = bucket && bucket->store != origin::Store::kS3;
+    if (!nlohmann::json(caller).empty()) fetch.caller = caller;
     // A detached request is written to disk.
     if (!request.detach) fetch.default_login = caller.default_login;
   } else {

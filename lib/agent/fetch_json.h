@@ -3,9 +3,9 @@
 //   supply    with `older` or `compare`: the command opens the channel "supply". With `compare` it
 //             carries the agent's ObjectList, and then the bitfield of those that the target has
 //   target    with `only_copy`: the command opens the channel "target"
-//   open      with `tell_open`: the command may open the channel "read". Its greeting is the
+//   open      the command may open the channel "read". Its greeting is the
 //             manifest; with `tell_times`, `times` numbers of 8 bytes precede that
-//   progress; waiting, with `tell_waiting`; warning; expired, if it needs new credentials
+//   progress; waiting; warning; expired, if it needs new credentials
 //   ready     the connection is the handle from then on. A detached fetch ends with "done" instead
 //   pong      for each further line {"ping": true}
 //
@@ -76,23 +76,19 @@ struct FetchRequest {
   std::string sha256, default_login, demand;
   std::optional<origin::Caller> caller;
   std::optional<origin::Credentials> aws;  // of any store; also in further lines
-  bool gs_or_az = false;                   // the URL needs an agent that knows these stores
   std::optional<std::vector<OlderSize>> older;
   bool compare = false, only_copy = false;
-  // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
-  bool weak_checksums = false;
   std::optional<engine::LocalCopy> local_copy;
   bool served = false;  // the command sends UrlSource::served on the supply channel
   std::string output;   // absolute; of an only copy that is compared
-  // Released commands take any event that they do not know for the last one.
-  bool tell_waiting = false, tell_open = false, tell_queued = false;
+  bool tell_queued = false;
   bool tell_times = false;         // see Handle::object_times()
-  std::optional<bool> store_only;  // it has no target, and does not read; not said before 0.3
+  std::optional<bool> store_only;  // it has no target, and does not read
 
   friend void json_fields(auto& f, FetchRequest& r) {
-    P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
-             compare, only_copy, tell_waiting, tell_open);
-    P2P_KEYS(kHint, tell_queued, tell_times, store_only, weak_checksums);
+    P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, older, compare,
+             only_copy);
+    P2P_KEYS(kHint, tell_queued, tell_times, store_only);
     P2P_KEYS(kSparse, output, local_copy, served);
     option_fields(f, r.options);
     note_fields(f, r.notes);

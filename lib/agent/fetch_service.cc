@@ -19,7 +19,6 @@
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/on_demand/served_chunks.h"
-#include "engine/sync/checksum_comparison.h"
 #include "net/inbox.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -71,10 +70,8 @@ class FetchSession : public Session {
     if (auto* const link = request_.link();
         link != nullptr && is_grant(*link, engine_.network().config().cluster_keys))
       link->secret.reset();
-    tells_waiting_ = fetch.tell_waiting;
-    tells_open_ = fetch.tell_open;
     tells_times_ = fetch.tell_times;
-    request_.reads |= tells_open_;
+    request_.reads = true;  // the command may open the channel "read"
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source))
       credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->credentials);
     if (credentials_)
@@ -87,12 +84,9 @@ class FetchSession : public Session {
         id ? send("done", {.id = *id}) : tell_(id.error());
       }));
     compares_ = is_url && fetch.compare;
-    if (compares_ && !fetch.weak_checksums)
-      withheld_ = engine::weak_checksum_of(std::get<engine::UrlSource>(request_.source));
     if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
     if (fetch.older) older_sizes_ = *fetch.older;
-    // A released command does not say whether it has a target.
-    request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
+    request_.accepts_only_copy = !fetch.store_only.value_or(false);
     if (!request_.detach && request_.accepts_only_copy)
       notes_.remote_target = target_ = std::make_shared<CommandTarget>(
           fetch.only_copy && request_.demand == engine::Demand::kNow &&
@@ -136,10 +130,9 @@ class FetchSession : public Session {
       request_.url()->is_trusted = may_change_store(socket);
       // The request may outlive this session, and must not keep the socket open.
       comparison_ = std::make_shared<Fd>(std::move(socket));
-      request_.url()->compare = [weak = std::weak_ptr(comparison_), withheld = withheld_](
-                                    ObjectList objects, const std::stop_token& stop) {
+      request_.url()->compare = [weak = std::weak_ptr(comparison_)](const ObjectList& objects,
+                                                                    const std::stop_token& stop) {
         const auto channel = weak.lock();
-        objects.ids = without_weak_checksums(objects.ids, withheld);
         return channel ? request_comparison(*channel, objects, stop)
                        : interrupted_error("interrupted");
       };
@@ -182,8 +175,7 @@ class FetchSession : public Session {
   void log_access() const {
     net::log_info("grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
                   request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
-                  handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""),
-                  untrusted_request_.contains("encrypted") ? "" : ", without encryption");
+                  handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""));
   }
 
   void receive_served(Fd socket) {
@@ -219,7 +211,7 @@ class FetchSession : public Session {
 
   void open() {
     engine::Events events;
-    if (tells_open_) events.on_open = [this] { send_open(); };
+    events.on_open = [this] { send_open(); };
     events.on_progress = [this](const engine::FetchProgress& progress) {
       // The last report is never skipped: it has the totals.
       if (!is_due(next_progress_) && progress.bytes_verified < progress.bytes_total) return;
@@ -227,10 +219,9 @@ class FetchSession : public Session {
       if (admit_) event.path.clear();
       tell_(event_of("progress", event));
     };
-    if (tells_waiting_)
-      events.on_waiting = [this](const engine::FetchWait& wait) {
-        if (is_due(next_waiting_)) tell_(event_of("waiting", wait));
-      };
+    events.on_waiting = [this](const engine::FetchWait& wait) {
+      if (is_due(next_waiting_)) tell_(event_of("waiting", wait));
+    };
     events.on_complete = [this](const engine::FetchProgress& done) {
       const ContentId id = handle_->content();
       if (request_.detach) return send("done", {.id = id});
@@ -243,8 +234,7 @@ class FetchSession : public Session {
       tell_(event_of("ready", ready));
     };
     events.on_failed = [tell = tell_](const Error& why) { tell(engine::with_side(why)); };
-    if (tells_open_)
-      events.on_warning = [this](const std::string& text) { send("warning", {.message = text}); };
+    events.on_warning = [this](const std::string& text) { send("warning", {.message = text}); };
     handle_ = engine_.attempt(request_, notes_, std::move(events));
   }
 
@@ -266,9 +256,8 @@ class FetchSession : public Session {
   engine::AttemptNotes notes_;
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
-  bool tells_waiting_ = false, tells_open_ = false, tells_times_ = false, compares_ = false;
+  bool tells_times_ = false, compares_ = false;
   bool takes_served_ = false;
-  WeakChecksum withheld_ = WeakChecksum::kNone;  // from the command's comparison
   Time next_progress_, next_waiting_;
   std::vector<OlderSize> older_sizes_;
   std::shared_ptr<ReadClient> older_;

@@ -2,7 +2,7 @@
 // cluster key. Its secret is derived from a key, so agents store nothing for a grant until it is
 // revoked, and it ends when that key leaves their key files.
 //
-// A shared grant is the same each time it is made, and version 0.2 knows it. An individual grant
+// A shared grant is the same each time it is made. An individual grant
 // has its id, and so its expiry, in its secret.
 #pragma once
 

@@ -129,7 +129,9 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
   const nlohmann::json status = {{"instance", random_seed()},
                                  {"understands", grant_port_requests()}};
   control->serve(
-      "status", [&engine, status, policy](const nlohmann::json&, const Tell& tell) -> Started {
+      "status",
+      [&engine, status, policy](const nlohmann::json& request, const Tell& tell) -> Started {
+        P2P_TRY(check_command_version(request.get<StatusRequest>()));
         if (!policy.revocations.is_current()) return agent_is_starting();
         engine.stopping() ? tell(unreachable_error("the agent is stopping")) : tell(status);
         return nullptr;
@@ -148,8 +150,8 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
         if (!policy.revocations.is_current()) return agent_is_starting();
         const GrantId id = id_of_grant(*link.secret);
         Status allowed = check_grant(id, policy);
-        if (allowed && !id.is_shared() && !request.contains("encrypted"))
-          allowed = refused_error("grant " + id.hex() + " needs encryption; upgrade this client");
+        if (allowed && !request.contains("encrypted"))
+          allowed = refused_error("grant " + id.hex() + " needs encryption");
         if (!allowed) {
           net::log_info("refused " + request.value("client", "") + ": " + allowed.error().message);
           return allowed.error();

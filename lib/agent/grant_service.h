@@ -2,9 +2,9 @@
 // trusted, such as pods. It has four ops:
 //
 //   status     "understands", and an "instance" that changes when the agent restarts
-//   fetch      needs a grant (agent/grant.h) as its "link"; responses name no path of the agent
-//   read       the channel of such a fetch
-//   encrypt    takes a closed "link" and a "grant_id". An empty greeting follows, then the
+//   fetch      needs encryption, and a grant (agent/grant.h) as its "link"; responses name no path
+//   of the agent read       the channel of such a fetch encrypt    takes a closed "link" and a
+//   "grant_id". An empty greeting follows, then the
 //              handshake of net/sockets/encrypted_stream.h with the grant's secret, and inside it
 //              one of the other ops
 #pragma once
@@ -24,7 +24,7 @@ inline constexpr net::LineLimits kGrantPortLimits{
 
 struct GrantPolicy {
   Revocations& revocations;
-  bool refuses_legacy = false;  // shared grants, and clients without encryption
+  bool refuses_legacy = false;  // shared grants
 };
 
 // The engine has a cache, and outlives the result. kUsage if it has no cluster key.

@@ -9,9 +9,9 @@ namespace p2p::agent {
 
 struct OlderSize {
   std::uint64_t bytes = 0;
-  std::uint32_t chunk_bytes = 0;    // of the longest read
-  std::uint64_t listing_bytes = 0;  // earlier versions neither send nor read a listing
-  bool is_unfinished = false;       // see OldSource
+  std::uint32_t chunk_bytes = 0;  // of the longest read
+  std::uint64_t listing_bytes = 0;
+  bool is_unfinished = false;  // see OldSource
 
   bool is_valid() const {
     return is_valid_chunk_size(chunk_bytes) && bytes <= kMaxContentBytes &&

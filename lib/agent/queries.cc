@@ -8,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/too_old.h"
 #include "base/units.h"
 #include "net/lifetime.h"
 #include "node/member_state.h"
@@ -36,6 +37,10 @@ Result<QueryResult> query_members(net::SteppedLoop& loop, const node::QueryConfi
     row.seconds = to_seconds(node::age_of(member));
     result.rows.push_back(row);
   }
+
+  P2P_ASSIGN(const auto too_old, node::find_too_old_members(loop, config.keys, list));
+  for (const HostPort& member : too_old)
+    result.warnings.push_back(too_old_text("the member at " + member.to_string()));
   return result;
 }
 
@@ -144,7 +149,7 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
   if (std::max({request.join.size(), request.known.size(), request.trackers.size(),
                 request.host_trackers.size(), request.members.size()}) > kMaxQueryAddresses)
     return malformed_error("a list of the query has more than ", kMaxQueryAddresses, " addresses");
-  // With the same bounds as --patience.
+  // With the same bounds as --stall-timeout.
   P2P_ASSIGN(const double seconds, parse_seconds(std::to_string(request.timeout)));
   const node::QueryConfig config{keys, request.join, request.known, from_seconds(seconds)};
   if (request.op == "lookup") return query_peers(loop, config, request);

@@ -2,6 +2,8 @@
 
 #include "agent/fetch_json.h"
 #include "base/json.h"
+#include "base/too_old.h"
+#include "base/version.h"
 #include "crypto/digest.h"
 
 namespace p2p::agent {
@@ -30,19 +32,12 @@ Requests requests_of() {
 
 }  // namespace
 
-const Requests& first_requests() {
-  static const Requests requests = {
-      {"fetch", {"link", "patience", "pin", "detach"}},
-      {"seed", {"path", "link", "trackers", "chunk_bytes", "rehash"}},
-      {"list", {}},
-      {"link", {"id"}},
-      {"pin", {"id"}},
-      {"unpin", {"id"}},
-      {"rm", {"id"}},
-      {"gc", {}},
-      {"status", {}},
-  };
-  return requests;
+Status check_command_version(const StatusRequest& request) {
+  // The own_requests_tag() of 0.8.0. No later agent has it, so that version always sends it.
+  constexpr std::string_view kOldestTag =
+      "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
+  if (!request.version.empty() || request.brief == kOldestTag) return {};
+  return too_old_error("this command", ErrorCode::kUsage);
 }
 
 Requests own_requests() {
@@ -56,11 +51,14 @@ Requests own_requests() {
                   UpdatedRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
+  // A command of 0.8.0 does not use an agent that lacks these keys. They have no effect here.
+  requests["fetch"].insert({"gs_or_az", "tell_open", "tell_waiting"});
   return requests;
 }
 
 const std::string& own_requests_tag() {
-  static const std::string tag = chunk_digest(bytes_of(json_line(own_requests()))).hex();
+  static const std::string tag =
+      chunk_digest(bytes_of(json_line(own_requests()) + kProgramVersion)).hex();
   return tag;
 }
 

@@ -2,7 +2,7 @@
 //
 // An agent skips keys that it does not know, so one that is older than a command would do something
 // else than what was asked. Hence its status lists what it understands, and a command looks there
-// before it asks for anything that version 0.1 did not have from the start.
+// first.
 #pragma once
 
 #include <map>
@@ -41,12 +41,16 @@ struct ListRequest {
   friend void json_fields(auto& f, ListRequest& r) { P2P_KEYS(kSparse, pinned_and); }
 };
 
-// If `brief` is the agent's own_requests_tag(), the response leaves out the details.
+// Every command asks this first. If `brief` is the agent's own_requests_tag(), the response leaves
+// out the details.
 struct StatusRequest {
   static constexpr const char* kOp = "status";
   std::string brief = {};
-  friend void json_fields(auto& f, StatusRequest& r) { P2P_KEYS(kHint, brief); }
+  std::string version = {};  // of the command; 0.8.0 sends none
+  friend void json_fields(auto& f, StatusRequest& r) { P2P_KEYS(kHint, brief, version); }
 };
+// Refuses a command before version 0.8.0.
+Status check_command_version(const StatusRequest& request);
 
 // Turns the connection into a channel of the fetch that has sent the token.
 template <OpName kName>
@@ -60,7 +64,7 @@ using SupplyRequest = ChannelRequest<"supply">;
 using TargetRequest = ChannelRequest<"target">;
 
 // In this and the following, `id` is a name or an id prefix, as `p2p list` shows them.
-// With an agent that knows images_stored, pin, unpin and rm also take whole ids, joined by commas.
+// The ops pin, unpin and rm also take whole ids, joined by commas.
 template <OpName kName>
 struct ContentRequest {
   static constexpr const char* kOp = kName.text;
@@ -76,11 +80,12 @@ template <OpName kName>
 struct PinChangeRequest {
   static constexpr const char* kOp = kName.text;
   std::string id;
-  std::optional<std::string> owner = {};  // none before version 0.3
+  std::string owner = {};
   std::uint64_t release = 0;
   bool keeps_operator = false;
   friend void json_fields(auto& f, PinChangeRequest& r) {
-    P2P_KEYS(kOptional, id, owner, release);
+    P2P_KEYS(kRequired, owner);
+    P2P_KEYS(kOptional, id, release);
     P2P_KEYS(kSparse, keeps_operator);
   }
 };
@@ -89,7 +94,8 @@ using UnpinRequest = PinChangeRequest<"unpin">;
 
 struct CopyInRequest {
   static constexpr const char* kOp = "copy_in";
-  std::string id, owner;
+  std::string id;
+  std::string owner;  // only 0.8.0 reads it, and makes an ownerless pin without
   friend void json_fields(auto& f, CopyInRequest& r) { P2P_KEYS(kSparse, id, owner); }
 };
 
@@ -127,11 +133,10 @@ struct SuspectsRequest {
   friend void json_fields(auto& f, SuspectsRequest& r) { P2P_KEYS(kRequired, list); }
 };
 
-// The events are in agent/responses.h. Released commands take an unknown one for the last.
+// The events are in agent/responses.h.
 struct SeedPathsRequest {
   static constexpr const char* kOp = "seed";
   engine::SeedRequest seed;
-  bool tell_refused = false, tell_uploads = false;
 
   friend void json_fields(auto& f, SeedPathsRequest& request) {
     engine::SeedRequest& r = request.seed;
@@ -146,8 +151,8 @@ struct SeedPathsRequest {
     P2P_KEYS(kSparse, link, trackers, chunk_bytes, name, identity);
     json_fields(f, r.tree);
     f("transient", r.is_transient, Presence::kSparse);
-    f("tell_refused", request.tell_refused, Presence::kSparse);
-    f("tell_uploads", request.tell_uploads, Presence::kSparse);
+    bool is_wanted = true;  // an agent of 0.8.0 sends these events only on request
+    for (const char* key : {"tell_refused", "tell_uploads"}) f(key, is_wanted, Presence::kSparse);
   }
 };
 
@@ -339,11 +344,9 @@ struct UploadRequest {
 // The keys of each request, beside "op".
 using Requests = std::map<std::string, std::set<std::string>>;
 
-// The requests of the first released agent, which lists none. Later agents have them too.
-const Requests& first_requests();
 // The requests of this version.
 Requests own_requests();
-// A hash of own_requests().
+// A hash of own_requests() and the version.
 const std::string& own_requests_tag();
 
 // kUsage unless an agent that understands `known` would do exactly this.

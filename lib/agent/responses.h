@@ -1,5 +1,4 @@
-// The events of the ops in agent/store_service.h, without the key "event". Keys that an earlier
-// version does not send are optional.
+// The events of the ops in agent/store_service.h, without the key "event".
 #pragma once
 
 #include "agent/requests.h"
@@ -47,25 +46,18 @@ struct AgentStatus {
   std::string zone, store, key_file_problem;
   std::int64_t pid = 0;
   bool stopping = false;
-  // The network flags that it has a value for, and the hints of its keys. The first released agent
-  // tells neither.
-  std::optional<std::vector<std::string>> settings, cluster_keys;
-  bool lacks_proxy = false;  // it has no proxy variable; an older agent does not tell
-  std::string suspects;      // the tag of its list; only for a StatusRequest with `brief`
-  nlohmann::json json;       // as the agent has sent it
+  std::vector<std::string> settings;   // the network flags that it has a value for
+  std::vector<std::string> key_hints;  // as `p2p keys list` prints them; the first is in use
+  bool lacks_proxy = false;            // it has no proxy variable
+  std::string suspects;                // the tag of its list; only for a StatusRequest with `brief`
+  nlohmann::json json;                 // as the agent has sent it
 
-  bool has_setting(std::string_view flag) const {
-    return settings && std::ranges::count(*settings, flag) > 0;
-  }
-  // As `p2p keys list` prints them; the first is in use.
-  std::vector<std::string> key_hints() const {
-    return cluster_keys.value_or(std::vector<std::string>());
-  }
+  bool has_setting(std::string_view flag) const { return std::ranges::count(settings, flag) > 0; }
 
   friend void json_fields(auto& f, AgentStatus& r) {
     P2P_KEYS(kOptional, trackers, join, services, zone, store, key_file_problem, pid, stopping);
-    P2P_KEYS(kSparse, brief, understands, instance, gossip, settings, cluster_keys, suspects);
-    P2P_KEYS(kSparse, lacks_proxy);
+    P2P_KEYS(kSparse, brief, understands, instance, gossip, settings, suspects, lacks_proxy);
+    f("cluster_keys", r.key_hints, Presence::kOptional);
   }
 };
 
@@ -79,7 +71,7 @@ struct StatusDetails {
   std::uint64_t stored_bytes = 0, max_bytes = 0, contents = 0, complete = 0, fetching = 0;
   std::int64_t max_idle_seconds = 0;
   std::vector<HostPort> addresses;
-  std::optional<std::uint64_t> received_bytes, sent_bytes, origin_bytes, older_bytes;
+  std::uint64_t received_bytes = 0, sent_bytes = 0, origin_bytes = 0, older_bytes = 0;
   std::optional<std::uint64_t> disk_bytes;
   Rates rate_limits;
   friend void json_fields(auto& f, StatusDetails& r) {
@@ -105,7 +97,7 @@ struct Verified {
   friend void json_fields(auto& f, Verified& r) { P2P_KEYS(kRequired, name, bytes, repaired); }
 };
 
-// The event "progress" of a seed. With "tell_refused", it may have only that line.
+// The event "progress" of a seed. It may have only that line.
 struct SeedProgress {
   std::uint64_t bytes_hashed = 0, bytes_total = 0;
   std::optional<std::string> refused = {};
@@ -126,7 +118,7 @@ struct SeedResult {
   }
 };
 
-// The event "uploads" of a transient seed, with "tell_uploads".
+// The event "uploads" of a transient seed.
 struct SeedUploads : engine::Uploads {
   std::optional<node::Fetcher> gone = {};
   bool complete = false;

@@ -54,6 +54,8 @@ StatusDetails details_of(const LocalEngine& engine) {
 }
 
 Status on_status(LocalEngine& engine, const StatusRequest& request, const Tell& tell) {
+  P2P_TRY(check_command_version(request));
+
   const engine::NetworkConfig& config = engine.network().config();
   AgentStatus status{.services = service_rows(engine.network().node()),
                      .zone = config.zone,
@@ -61,12 +63,11 @@ Status on_status(LocalEngine& engine, const StatusRequest& request, const Tell& 
                      .key_file_problem = redact_secrets(engine.network().key_file_problem()),
                      .pid = getpid(),
                      .stopping = engine.stopping(),
-                     .settings = settings_of(config),
-                     .cluster_keys = std::vector<std::string>()};
+                     .settings = settings_of(config)};
   status.trackers = config.trackers;
   status.lacks_proxy = !origin::has_proxy_variable();
   for (const Secret& key : config.cluster_keys.secrets())
-    status.cluster_keys->push_back(hint_text(key_hint_of(key)));
+    status.key_hints.push_back(hint_text(key_hint_of(key)));
   if (config.gossip) {
     status.join = config.gossip->join;
     if (const auto own = engine.network().link_of({}).members; !own.empty())
@@ -129,20 +130,12 @@ Status on_suspects(LocalEngine& engine, const SuspectsRequest& request, const Te
 }
 
 Status on_pin(LocalEngine& engine, const PinRequest& request, const Tell& tell) {
-  engine.set_pinned(request.id,
-                    {true, request.owner.value_or(engine::kLegacyOwner), request.release},
-                    reply_to(tell));
+  engine.set_pinned(request.id, {true, request.owner, request.release}, reply_to(tell));
   return {};
 }
 
 Status on_unpin(LocalEngine& engine, const UnpinRequest& request, const Tell& tell) {
-  // A client of an earlier version may be a follower, so it ends the operator's pin only if it has
-  // made none itself.
-  const auto ids = engine.find_all(request.id);
-  const bool is_legacy =
-      ids && engine.report(ids->front())->record.pins.contains(engine::kLegacyOwner);
-  const std::string owner = request.owner.value_or(is_legacy ? engine::kLegacyOwner : "");
-  engine.set_pinned(request.id, {false, owner, request.release, request.keeps_operator},
+  engine.set_pinned(request.id, {false, request.owner, request.release, request.keeps_operator},
                     reply_to(tell));
   return {};
 }
@@ -154,21 +147,10 @@ Status on_remove(LocalEngine& engine, const RemoveRequest& request, const Tell& 
 
 Status on_copy_in(LocalEngine& engine, const CopyInRequest& request, const Tell& tell) {
   P2P_ASSIGN(const ContentId id, engine.find(request.id));
-  const auto is_operators = [&engine, id] {
-    return engine.report(id) && engine.report(id)->record.pins.contains(engine::kOperator);
-  };
   const auto reply = [tell](const Status& copied) {
     copied ? tell(nlohmann::json::object()) : tell(copied.error());
   };
-  // The copy of a lasting seed gets the operator's pin. But a publisher of version 0.2 seeds that
-  // way too, and a later publisher must be able to end its pin.
-  const bool may_be_old = request.owner.empty() && !is_operators();
-  const auto done = [&engine, id, is_operators, may_be_old, reply](const Status& copied) {
-    if (!copied || !may_be_old || !is_operators()) return reply(copied);
-    engine.set_pinned(id, {false}, nullptr);
-    engine.set_pinned(id, {true, engine::kLegacyOwner}, reply);
-  };
-  engine.report(id)->record.is_seeded() ? engine.seeder().copy_to_cache(id, done) : done({});
+  engine.report(id)->record.is_seeded() ? engine.seeder().copy_to_cache(id, reply) : reply({});
   return {};
 }
 
@@ -227,16 +209,15 @@ class SeedSession : public Session {
  public:
   SeedSession(LocalEngine& engine, const SeedPathsRequest& request, Tell tell)
       : tell_(std::move(tell)), timer_(engine.loop(), [this] { send_uploads(); }) {
-    const bool tells_uploads = request.seed.is_transient && request.tell_uploads;
+    const bool tells_uploads = request.seed.is_transient;
     engine::SeedEvents events;
     events.on_hashing = [this](std::uint64_t done, std::uint64_t total) {
       tell_(event_of("progress", SeedProgress{done, total}));
     };
-    if (request.tell_refused)
-      events.on_refused = [this](const std::string& line) {
-        if ((refused_bytes_ += line.size()) <= kMaxRefusalBytes)
-          tell_(event_of("progress", SeedProgress{.refused = line}));
-      };
+    events.on_refused = [this](const std::string& line) {
+      if ((refused_bytes_ += line.size()) <= kMaxRefusalBytes)
+        tell_(event_of("progress", SeedProgress{.refused = line}));
+    };
     events.on_warning = [this](const std::string& note) { notes_.push_back(note); };
     events.on_seeded = [this, tells_uploads, name = request.seed.is_transient ? "seeding" : "done"](
                            const Result<engine::Seeded>& seeded) {

@@ -34,15 +34,15 @@ struct TargetCall {
     kRead,        // returns `bytes` of the chunk from `offset` on
     kCheckpoint,  // takes the verified chunks
     kCommit,
-    kDiscard,  // may take the only chunks to forget; commands up to 0.4.0 discard all
+    kDiscard,  // may take the only chunks to forget
     kPart,  // only for some files of a link: returns the entries of Store::part(), if there is one
     kReadEarlier,  // reads from join_older(), at the offset whose upper half is `chunk`
   };
   // As the chunk of kOpen: if the target has older versions, a NUL and their OlderSizes in JSON
-  // follow the path. Commands before 0.7.0 ignore it.
+  // follow the path.
   static constexpr std::uint32_t kWantsEarlier = 1;
   // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is
-  // one. Commands of version 0.3 ignore it.
+  // one.
   static constexpr std::uint32_t kWantsStaged = 1;
 
   Op op = Op::kWrite;

@@ -49,63 +49,28 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
   return OpenChannel{std::move(socket), *std::move(greeting)};
 }
 
-// A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
 agent::FetchRequest request_for(const Client& client, const engine::Request& request,
                                 const engine::AttemptNotes& notes = {},
                                 const std::vector<agent::OlderSize>& older = {}) {
   agent::FetchRequest fetch = agent::FetchRequest::of(request, notes, older);
-  // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
-  if (!client.knows("fetch", "limits")) fetch.options.limits = {};
-  if (!client.knows("fetch", "compare")) fetch.compare = false;
-  if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
-  if (!client.knows("fetch", "has_fallback")) fetch.notes.expects_full_store = false;
-  if (!client.knows("fetch", "planned_copy")) fetch.notes.planned_copy.reset();
-  if (!client.knows("fetch", "mounted")) fetch.notes.mounted.reset();
-  if (!client.knows("fetch", "proven")) fetch.notes.proven.reset();
-  fetch.served = fetch.url && request.url()->served && client.knows("fetch", "served");
+  if (client.is_remote()) {
+    // A grant port takes only the keys that select data.
+    fetch.options.limits = {};
+    fetch.local_copy.reset();
+    fetch.notes = {.chunk_ranges = notes.chunk_ranges};
+  }
+  fetch.served = fetch.url && request.url()->served;
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
-  if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
+  if (std::error_code ignored; fetch.only_copy && fetch.compare)
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
-  if (fetch.caller && fetch.caller->headers.empty() &&
-      !origin::scheme_traits(*fetch.url).lists_files && !client.knows("fetch", "caller"))
-    fetch.caller.reset();
   return fetch;
 }
 
-// Whether the agent knows updates and archives.
-bool knows_trees(const Client& client) { return client.knows("fetch", "chunks"); }
-
-// A grant port does not list the keys of `seed`.
-bool knows_all_manifests(const Client& client) {
-  return client.is_remote() ? knows_trees(client) : client.knows("seed", "cuts_at_files");
-}
-
-// The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
-// command can copy a part out of a whole content.
-Status check_version(const Client& client, const engine::Request& request) {
-  agent::FetchRequest fetch = request_for(client, request);
-  if (fetch.only_copy && !takes_only_copy(client, request))
-    return usage_error(Cause::kUnsupported,
-                       "the agent on this host runs an older version of p2p that does not support "
-                       "--copy none",
-                       request.part_of_content().empty() ? "" : " with --only or --except",
-                       "; restart it with this version");
-  // On-demand mounts of buckets came with the key `mounted`.
-  if (fetch.url && request.demand == engine::Demand::kOnRead && !client.knows("fetch", "mounted"))
-    return usage_error(Cause::kUnsupported,
-                       "the agent on this host runs an older version of p2p that does not support "
-                       "--on-demand for a bucket; restart it with this version");
-  fetch.options.trackers.clear();
-  fetch.local_copy.reset();  // it serves from its store instead
-  if (request.target) fetch.options.part = {};
-  return client.understands(fetch);
-}
-
-// Agents up to 0.6.0 name no side, and most of their limits are those of the store.
-Error with_guessed_side(const Error& failure) {
-  const bool may_be_full =
-      failure.code == ErrorCode::kLimit && failure.cause != Cause::kOutOfResources;
-  return may_be_full ? failure.on(Side::kStore) : engine::with_side(failure);
+// An agent of 0.8.0 sends these events and checksums only on request.
+nlohmann::json line_of(const agent::FetchRequest& fetch) {
+  nlohmann::json line = fetch;
+  for (const char* key : {"tell_open", "tell_waiting", "weak_checksums"}) line[key] = true;
+  return line;
 }
 
 // One request on the agent's socket. It leaves the request's target to a TargetWriter.
@@ -122,20 +87,14 @@ class RemoteHandle final : public CachedHandle {
 
   std::shared_ptr<ByteSource> bytes() override { return bytes_; }
 
-  // An earlier agent ends the request at this message, as the close is about to.
   void abandon(const Error& why) override {
     if (connection_ && why.code != ErrorCode::kInterrupted && !is_repeated(why))
       connection_->send({{"failed", why.message}});
   }
 
   Status locate(CopyOut& job) const override {
-    if (!manifest_)
-      return manifest_error_.reworded(manifest_error_.message +
-                                      ". To copy from an agent's store, this user must be in its "
-                                      "group, which can read all of it");
     job.stored_manifest = stored_manifest_;
     job.is_seeded = !job.data.empty() && job.data.parent_path() != stored_manifest_.parent_path();
-    if (!swarm_) return {};
     if (!client_.is_remote()) job.request_space = std::bind_front(request_space, client_, false);
     job.open_bytes = [open = bytes_, client = client_,
                       token = token_]() -> Result<std::shared_ptr<ByteSource>> {
@@ -147,7 +106,7 @@ class RemoteHandle final : public CachedHandle {
   }
 
   ConnectTarget target_channel() const override {
-    if (!client_.knows(agent::TargetRequest::kOp)) return nullptr;
+    if (client_.is_remote()) return nullptr;
     return [client = client_, token = token_]() -> Result<Fd> {
       P2P_ASSIGN(OpenChannel channel, open_channel(client, "target", token));
       return std::move(channel.socket);
@@ -174,7 +133,7 @@ class RemoteHandle final : public CachedHandle {
 
   Status start() {
     P2P_TRY(check_request(request_));
-    P2P_TRY(check_version(client_, request_));
+    P2P_TRY(client_.understands(request_for(client_, request_)));
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
         url != nullptr && url->caller && url->caller->credentials) {
       relay_.emplace(loop_, url->caller->credentials, checked([this](auto credentials) -> Status {
@@ -198,32 +157,24 @@ class RemoteHandle final : public CachedHandle {
   Status send() {
     queue_timer_.arm(kNever);
     agent::FetchRequest fetch = request_for(client_, request_, notes_, older_.sizes);
-    fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
     fetch.tell_times = request_.reads && fetch.url.has_value();
     fetch.store_only = !request_.target && !request_.reads && !fetch.local_copy;
-    fetch.weak_checksums = fetch.compare && fetch.gs_or_az;
     fetch.aws = credentials_;
     const std::size_t limit =
         client_.is_remote() ? agent::kGrantPortLimits.line_bytes : net::kMaxLineBytes;
-    if (dump_exact(fetch).size() > limit) {
+    if (dump_exact(line_of(fetch)).size() > limit) {
       fetch.notes.present.clear();
       fetch.notes.chunk_ranges.clear();
       fetch.notes.proven.reset();
     }
-    if (dump_exact(fetch).size() > limit)
+    if (dump_exact(line_of(fetch)).size() > limit)
       return limit_error(
                  "the request is too long for the agent: pass fewer patterns, or --no-agent")
           .on(Side::kAgent);
     P2P_ASSIGN(connection_,
-               client_.start(loop_, fetch, [this](const Result<nlohmann::json>& event) {
-                 if (event) return check(on_event(*event));
-                 Error why = with_guessed_side(event.error());
-                 if (why.code == ErrorCode::kMalformed && !knows_all_manifests(client_))
-                   why.message +=
-                       " (reported by the agent, which runs an older version; upgrade it, or pass "
-                       "--no-agent)";
-                 check(why);
+               client_.start(loop_, line_of(fetch), [this](const Result<nlohmann::json>& event) {
+                 check(event ? on_event(*event) : engine::with_side(event.error()));
                }));
     return {};
   }
@@ -351,7 +302,7 @@ class RemoteHandle final : public CachedHandle {
   Status on_ready(agent::FetchReady ready) {
     // Paths of another host or container must not be opened here.
     if (client_.is_remote()) ready.data = ready.manifest = "";
-    if (client_.is_remote() && !swarm_) return agent_gone();
+    if (!swarm_) return agent_gone();  // "open" comes first
     stored_manifest_ = ready.manifest;
     progress_.path = ready.data;
     progress_.name = ready.name;
@@ -360,17 +311,11 @@ class RemoteHandle final : public CachedHandle {
       progress_.bytes_reused = progress_.bytes_total;
     is_ready_ = true;
     if (manifest_) finish();
-    if (swarm_) return {};
-    // An older agent sends no "open".
-    const auto encoded = read_whole_file(stored_manifest_, kMaxManifestBytes);
-    if (encoded) return on_manifest(bytes_of(*encoded));
-    manifest_error_ = encoded.error();
-    finish();
     return {};
   }
 
   void finish() {
-    if (manifest_) progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
+    progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
     if (!notes_.chunk_ranges.empty()) progress_.part.reset();
     if (part_ && !part_->all())
       progress_.part = {part_->entries, part_->chosen.size(), part_->bytes};
@@ -398,7 +343,6 @@ class RemoteHandle final : public CachedHandle {
   std::optional<agent::ReadServer> supply_;
   std::shared_ptr<agent::ReadClient> bytes_;
   std::filesystem::path stored_manifest_;
-  Error manifest_error_;  // why that file could not be read
   engine::FetchProgress progress_;
   bool is_ready_ = false, was_queued_ = false;
   std::optional<origin::Credentials> credentials_;
@@ -444,25 +388,6 @@ Status serve_target(const Client& client, const Link& link, const Manifest& mani
 
 }  // namespace
 
-// For some files of a link, that came with the key `has_fallback`.
-bool takes_only_copy(const Client& client, const engine::Request& request) {
-  return client.knows(agent::TargetRequest::kOp) &&
-         (request.part_of_content().empty() || client.knows("fetch", "has_fallback"));
-}
-
-bool AgentEngine::supports(const Client& client, const engine::Request& request) {
-  if (!check_version(client, request)) return false;
-  if (request.part.empty() || client.understands(request_for(client, request))) return true;
-  // An older agent would fetch the whole content for a part, so it is used only if it has all of
-  // it.
-  const auto* const link = request.link();
-  const auto listed = list_contents(client);
-  if (link == nullptr || !listed) return false;
-  for (const engine::ListedContent& content : *listed)
-    if (content.id == link->content.hex()) return content.state == "complete";
-  return false;
-}
-
 std::unique_ptr<engine::Handle> AgentEngine::attempt(engine::Request request,
                                                      engine::AttemptNotes notes,
                                                      engine::Events events) {
@@ -474,14 +399,11 @@ std::unique_ptr<engine::Handle> AgentEngine::attempt(engine::Request request,
                                           std::move(handlers));
   };
   if (!request.target) return open_remote(std::move(request), std::move(notes), std::move(events));
-  // The first released agent reports no settings, and does not say whether a content is a folder.
-  CopySource source{open_remote, knows_trees(client_), client_.status().settings.has_value(),
-                    client_.status().store};
-  if (takes_only_copy(client_, request))
+  CopySource source{open_remote, client_.status().store};
+  if (!client_.is_remote())
     source.request_space =
         std::bind_front(request_space, client_, request.target->placement.deletes);
-  if (request.link() != nullptr && !client_.is_remote() &&
-      client_.knows(agent::UpdatedRequest::kOp)) {
+  if (request.link() != nullptr && !client_.is_remote()) {
     Link link = *request.link();
     add_addresses(link.trackers, request.trackers);
     source.serve_target = std::bind_front(serve_target, client_, link);

@@ -8,15 +8,9 @@
 
 namespace p2p::client {
 
-// Whether the agent can download into the request's target. A grant port cannot.
-bool takes_only_copy(const Client& client, const engine::Request& request);
-
 class AgentEngine : public engine::Engine {
  public:
   AgentEngine(net::Loop& loop, Client client) : loop_(loop), client_(std::move(client)) {}
-
-  // False if the agent is of an older version that cannot do this. May block.
-  static bool supports(const Client& client, const engine::Request& request);
 
   std::unique_ptr<engine::Handle> attempt(engine::Request request, engine::AttemptNotes notes,
                                           engine::Events events) override;

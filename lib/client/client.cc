@@ -13,6 +13,8 @@
 #include "agent/socket_path.h"
 #include "base/exit_code.h"
 #include "base/json.h"
+#include "base/too_old.h"
+#include "base/version.h"
 #include "net/log.h"
 #include "net/sockets/encrypted_stream.h"
 #include "net/sockets/plain_tcp.h"
@@ -24,7 +26,7 @@
 namespace p2p::client {
 namespace {
 
-// Longer than kResponseTimeout, since no --patience can extend it.
+// Longer than kResponseTimeout, since no --stall-timeout can extend it.
 constexpr Duration kStatusTimeout = std::chrono::seconds(30);
 constexpr Duration kGrantPortConnectTimeout = std::chrono::seconds(3);
 constexpr Duration kGrantPortRetry = std::chrono::milliseconds(500);
@@ -110,7 +112,6 @@ Result<Client> Client::at(const std::filesystem::path& socket) {
 }
 
 Status Client::exchange_suspects() const {
-  if (!knows(agent::SuspectsRequest::kOp)) return {};
   const Suspects own = load_user_suspects();
   if (own.tag() == status_->suspects) return {};
   Client unanswered = *this;  // so that kStatusTimeout applies
@@ -124,13 +125,21 @@ Status Client::exchange_suspects() const {
   return {};
 }
 
+Error Client::too_old() const {
+  return too_old_error("the agent at " + socket_.string(), ErrorCode::kUsage).on(Side::kAgent);
+}
+
 Status Client::read_status() {
-  P2P_ASSIGN(nlohmann::json response, ask(agent::StatusRequest{agent::own_requests_tag()}));
+  P2P_ASSIGN(nlohmann::json response,
+             ask(agent::StatusRequest{agent::own_requests_tag(), kProgramVersion}));
   P2P_ASSIGN(auto status, decode_response<agent::AgentStatus>(response));
   response.erase("suspects");  // not for `status --json`
   status.json = std::move(response);
-  if (!status.understands)
-    status.understands = status.brief.empty() ? agent::first_requests() : agent::own_requests();
+  if (!status.brief.empty()) status.understands = agent::own_requests();
+
+  // A grant port lacks the op of 0.8.0, but its handshake tells the version.
+  const char* const mark = remote_ ? "encrypt" : agent::UpdatedRequest::kOp;
+  if (!status.understands || !status.understands->contains(mark)) return too_old();
   status_ = std::make_shared<const agent::AgentStatus>(std::move(status));
   return {};
 }
@@ -139,7 +148,7 @@ Result<nlohmann::json> Client::full_status() const {
   if (status_->brief.empty()) return status_->json;
   Client unanswered = *this;  // so that kStatusTimeout applies
   unanswered.status_ = nullptr;
-  return unanswered.ask(agent::StatusRequest());
+  return unanswered.ask(agent::StatusRequest{.version = kProgramVersion});
 }
 
 Result<Client> Client::try_grant_port(const HostPort& where) {
@@ -153,7 +162,8 @@ Result<Client> Client::try_grant_port(const HostPort& where) {
     if (answered) return client;
   }
   Error why = answered.error();
-  if (why.cause == Cause::kNoAgent) return why;  // it names the address
+  // These name the address.
+  if (why.cause == Cause::kNoAgent || why.cause == Cause::kUnsupported) return why;
   const bool is_other_service = why.code == ErrorCode::kMalformed;
   if (is_other_service || why.cause == Cause::kConnectionLost)
     why.message = absl::StrCat(is_other_service ? "responds with another protocol"
@@ -170,10 +180,6 @@ Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, D
   for (bool is_first = true;; is_first = false) {
     auto client = try_grant_port(where);
     if (client) client->grant_ = grant;
-    if (client && !client->knows("encrypt") && !agent::id_of_grant(*grant.secret).is_shared())
-      return usage_error(Cause::kUnsupported,
-                         "the agent runs an older version of p2p, which does not support grants "
-                         "made with --for; upgrade it");
     if (client || client.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
       return client;
     if (is_first) net::log_warn("waiting for the agent: " + client.error().message);
@@ -191,16 +197,16 @@ Result<Client> Client::reconnected() const {
 Fd Client::connect() const {
   if (!remote_) return net::connect_unix(socket_);
   Fd socket = net::connect_tcp(*remote_, kGrantPortConnectTimeout);
-  if (!socket || !grant_ || !knows("encrypt")) return socket;
+  if (!socket || !grant_) return socket;
   auto plain = encrypt_for_grant(std::move(socket), *grant_);
   if (plain) return *std::move(plain);
-  errno = plain.error().code == ErrorCode::kRefused ? EKEYREJECTED : ECONNRESET;
+  errno = plain.error().code == ErrorCode::kRefused    ? EKEYREJECTED
+          : plain.error().cause == Cause::kUnsupported ? EPROTONOSUPPORT
+                                                       : ECONNRESET;
   return {};
 }
 
 Status Client::understands(const nlohmann::json& request) const {
-  // Every agent knows the first requests, and a grant port refuses them by itself.
-  if (agent::check_understood(request, agent::first_requests())) return {};
   const Status understood = agent::check_understood(request, *status_->understands);
   if (understood || !remote_) return understood;
   return usage_error(Cause::kUnsupported,
@@ -213,6 +219,7 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
   if (!socket) {
     const int failure = errno;
     if (failure == EKEYREJECTED) return agent::invalid_grant();
+    if (failure == EPROTONOSUPPORT) return too_old();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
     return unreachable_error(is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ",

@@ -67,12 +67,12 @@ inline constexpr std::string_view kGrantPortScheme = "tcp://";
 class Client {
  public:
   // Asks the agent at `socket` for its status, and exchanges suspect files
-  // (storage/records/suspects.h) with it. Blocks. kUnreachable if none answers there.
+  // (storage/records/suspects.h) with it. Blocks. kUnreachable if none answers there, and
+  // Cause::kUnsupported for one before version 0.8.0.
   static Result<Client> at(const std::filesystem::path& socket);
 
   // The same for an agent's grant port (agent/grant_service.h). Retries for `timeout`, or for ever
-  // if that is 0, while the agent is down or stopping. Later connections are encrypted; only a
-  // shared grant also goes to an agent that cannot do that.
+  // if that is 0, while the agent is down or stopping. Later connections are encrypted.
   static Result<Client> at_grant_port(const HostPort& where, const Link& grant, Duration timeout);
 
   // Asks once more at the same address, where another version may run by now. Blocks.
@@ -87,11 +87,8 @@ class Client {
   const agent::AgentStatus& status() const { return *status_; }  // as of at()
   // With the StatusDetails, and exactly the keys of the agent's version.
   Result<nlohmann::json> full_status() const;
-  // kUsage if the agent is of an older version, and would ignore a key of the request.
+  // kUsage if the agent would ignore a key of the request, as a grant port or an older one does.
   Status understands(const nlohmann::json& request) const;
-  bool knows(const char* op, const char* key = "op") const {
-    return understands({{"op", op}, {key, op}}).has_value();
-  }
 
   // The caller checks understands() for the keys that matter. For `file`, see
   // Control::serve_with_file().
@@ -110,6 +107,7 @@ class Client {
  private:
   static Result<Client> try_grant_port(const HostPort& where);
   Status read_status();
+  Error too_old() const;
   Status exchange_suspects() const;
 
   std::filesystem::path socket_;

@@ -12,7 +12,7 @@
 
 namespace p2p::client {
 
-// As request_space(). Null for an older agent.
+// As request_space(). Null for a grant port.
 using RequestSpace = std::function<bool(std::uint64_t device, std::uint64_t bytes)>;
 
 struct CopyOut {
@@ -23,7 +23,7 @@ struct CopyOut {
   std::filesystem::path data;  // of the whole content; empty if the agent has only a part
   bool is_seeded = false;      // `data` is a user's path, and not in the store
   std::filesystem::path stored_manifest;
-  // Used if `data` is empty, inaccessible or damaged. Null for an older agent.
+  // Used if `data` is empty, inaccessible or damaged.
   std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes = nullptr;
   RequestSpace request_space = nullptr;
   // From open_target(), if that was called before the fetch.

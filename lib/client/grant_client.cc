@@ -4,8 +4,6 @@
 
 namespace p2p::client {
 
-Status check_op(const Client& agent, const char* op) { return agent.understands({{"op", op}}); }
-
 std::unique_ptr<Call> start_revocation(const Callee& callee, const agent::GrantId& id,
                                        const std::optional<Link>& grant, CallHandlers handlers) {
   return std::make_unique<Call>(callee,

@@ -6,8 +6,6 @@
 
 namespace p2p::client {
 
-// kUsage if the agent is too old for the op.
-Status check_op(const Client& agent, const char* op);
 // Blocks.
 Result<Link> request_grant(const Client& agent, const Link& link,
                            std::optional<std::int64_t> expiry);

@@ -22,22 +22,9 @@ std::string advice_on_proxy(const Job& job) {
   return difference.empty() ? "" : difference + ". If the server needs one, " + kAgentProxyAdvice;
 }
 
-engine::Relisting relisting_of(const Client& agent) {
-  if (agent.knows("fetch", "retry_key")) return engine::Relisting::kByEngine;
-  return agent.knows("fetch", "is_retry") ? engine::Relisting::kByCount : engine::Relisting::kNever;
-}
-
 bool can_fetch_alone(const Job& job) {
   if (const Link* const link = job.request.link()) return link->secret || job.has_cluster_key;
   return job.request.url() != nullptr;
-}
-
-// The agent's key may not fit a link's tracker. It lacks this process's proxy, and an older one
-// also its netrc login and certificates.
-bool has_other_access(const Client& agent, const engine::UrlSource* url) {
-  if (url == nullptr || origin::has_proxy_variable()) return true;
-  const bool has_default_login = url->caller && !url->caller->default_login.empty();
-  return !agent.knows("fetch", has_default_login ? "default_login" : "caller");
 }
 
 // Adds what only the command knows to an engine's error.
@@ -67,8 +54,6 @@ Error explain(const Job& job, Error failure, engine::Route route) {
 }
 
 }  // namespace
-
-bool takes_limits(const Client& client) { return client.knows("fetch", "limits"); }
 
 std::string proxy_difference(const Client& client) {
   std::vector<std::string> names;
@@ -102,11 +87,11 @@ engine::Routes Job::routes(net::Loop& loop, engine::FindEngine own) const {
     remote->emplace(loop, std::move(client));
     return {};
   };
-  routes.has_other_access = has_other_access(*agent, request.url());
+  // The agent's key may not fit a link's tracker, and it lacks this process's proxy.
+  routes.has_other_access = request.url() == nullptr || origin::has_proxy_variable();
   routes.proxy_advice = advice_on_proxy(*this);
 
-  fallbacks.relisting = relisting_of(*agent);
-  fallbacks.skips_store = request.target && !request.pin && takes_only_copy(*agent, request);
+  fallbacks.skips_store = request.target && !request.pin && !agent->is_remote();
   if (can_fetch_alone(*this)) fallbacks.bypass = bypass;
   // A slow reader may go on for long after the download. A pod has no other way than its agent.
   if (request.reads)

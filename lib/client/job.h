@@ -12,9 +12,6 @@
 
 namespace p2p::client {
 
-// False if the agent is too old for Request::limits, and ignores them.
-bool takes_limits(const Client& client);
-
 // If this process has a proxy and the agent has none, a text that says so. Otherwise empty.
 std::string proxy_difference(const Client& client);
 inline constexpr char kAgentProxyAdvice[] =
@@ -24,8 +21,8 @@ inline constexpr char kAgentProxyAdvice[] =
 struct Job {
   engine::Request request;
   std::optional<Client> agent;  // nothing: this process
-  // For a command that must not fail because of the agent: earlier releases ran it without one, or
-  // it reads a URL.
+  // For a command that must not fail because of the agent: see AgentUse::kIfCompatible. One
+  // that reads a URL is among them.
   engine::Bypass bypass = engine::Bypass::kNever;
   bool has_cluster_key = false;   // of its own
   bool is_blob = false;           // its bytes are checked only when all are there
@@ -36,7 +33,7 @@ struct Job {
   // Before the first attempt: leaves the work to this process, and logs the reason.
   void bypass_agent(const std::string& reason);
 
-  // The routes that the job and its agent's version permit. They do not refer to the job.
+  // The routes that the job and its agent permit. They do not refer to the job.
   engine::Routes routes(net::Loop& loop, engine::FindEngine own) const;
   std::unique_ptr<engine::AttemptDriver> open(net::Loop& loop, engine::Routes routes,
                                               engine::Events events) const;

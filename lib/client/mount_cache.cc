@@ -6,6 +6,7 @@
 #include "agent/fetch_service.h"
 #include "agent/store_service.h"
 #include "base/hex_id.h"
+#include "base/too_old.h"
 #include "client/agent_engine.h"
 #include "engine/cache/catalog.h"
 #include "engine/cache/retention.h"
@@ -36,7 +37,7 @@ Status migrate_store(const fs::path& store) {
   std::error_code failure;
   if (!fs::exists(store / partial, failure)) return {};
   P2P_ASSIGN(const Fd lock, lock_file(store / partial / "lock"));
-  // After a downgrade both layouts have data.
+  // A cache that 0.1.0 has used after a later version has data in both layouts.
   if (fs::exists(entry / partial, failure) || fs::exists(entry / PartialFolder::kData, failure))
     return {};
   fs::create_directories(entry, failure);
@@ -98,7 +99,10 @@ Result<engine::Engine*> MountCache::find_engine() {
   const Status hosted = control_ ? Status() : try_to_host();
   if (hosted) return engine_.get();
   if (hosted.error().code != ErrorCode::kExists) return hosted.error();
-  if (auto client = Client::at(socket())) {
+  auto client = Client::at(socket());
+  if (!client && client.error().cause == Cause::kUnsupported)
+    return too_old_error("another mount of this content", ErrorCode::kExists);
+  if (client) {
     if (!engine_)
       net::log_info(
           "another mount is fetching this content into the same cache; its network settings "
@@ -109,7 +113,7 @@ Result<engine::Engine*> MountCache::find_engine() {
   if (net::Loop::now() >= deadline)
     return Error{engine_ ? ErrorCode::kUnreachable : ErrorCode::kExists,
                  absl::StrCat("another process has this content mounted from ", store_.string(),
-                              " and does not share its cache (version 0.1.0 cannot); use its "
+                              " and does not share its cache; use its "
                               "mount point, or pass another --cache"),
                  Cause::kInUse};
   deadline_ = deadline;

@@ -6,7 +6,7 @@
 
 namespace p2p::client {
 
-// Adds the agent's trackers and members. Cause::kUnsupported if the agent is too old. Blocks.
+// Adds the agent's trackers and members. Blocks.
 Result<agent::QueryResult> run_query(const Client& agent, const agent::ClusterQuery& query);
 
 }  // namespace p2p::client

@@ -91,7 +91,7 @@ Status SeedRun::seed_from_store(engine::SeedRequest request) {
     if (const auto intact = verify_stored(agent, closed.content.hex(), kRepairSeconds); !intact)
       stored = intact.error();
   // An agent puts a stored content under its key when it is requested without a secret.
-  if (stored && !given && !agent.status().key_hints().empty())
+  if (stored && !given && !agent.status().key_hints.empty())
     stored = fetch_into_store(loop_, agent, closed);
 
   local.stop(Duration::zero(), [&] { loop_.stop(); });
@@ -113,7 +113,7 @@ Status SeedRun::seed_from_store(engine::SeedRequest request) {
 Result<std::shared_ptr<const Manifest>> SeedRun::manifest() const {
   const engine::Request request{.source = engine::StoredSource{seeded_.link.content.hex()},
                                 .demand = engine::Demand::kManifest};
-  if (!agent() || !AgentEngine::supports(*agent(), request)) return manifest_;
+  if (!agent()) return manifest_;
 
   const auto found = fetch_manifest({request, agent()}, nullptr);
   if (!found && found.error().code == ErrorCode::kInterrupted) return found.error();

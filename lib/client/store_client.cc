@@ -66,19 +66,11 @@ class RemoteSeed : public engine::SeedHandle {
   net::Lifetime lifetime_;
 };
 
-// An agent up to version 0.6.0 can only list all contents.
-agent::ListRequest list_request(const Client& client, std::vector<ContentId> ids) {
-  if (!client.knows(agent::ListRequest::kOp, "pinned_and")) return {};
-  return {std::move(ids)};
-}
-
 }  // namespace
 
 std::unique_ptr<engine::SeedHandle> AgentEngine::seed(engine::SeedRequest request,
                                                       engine::SeedEvents events) {
-  if (!client_.knows("seed", "identity")) request.identity.clear();
-  const agent::SeedPathsRequest sent{std::move(request), client_.knows("seed", "tell_refused"),
-                                     client_.knows("seed", "tell_uploads")};
+  const agent::SeedPathsRequest sent{std::move(request)};
   return std::make_unique<RemoteSeed>(Callee{loop_, client_}, sent, std::move(events));
 }
 
@@ -95,7 +87,7 @@ void AgentEngine::call(const nlohmann::json& request, std::function<void(const R
 }
 
 void AgentEngine::list(std::vector<ContentId> ids, engine::OnListed done) {
-  call(list_request(client_, std::move(ids)), std::move(done), "contents");
+  call(agent::ListRequest{std::move(ids)}, std::move(done), "contents");
 }
 
 void AgentEngine::set_pinned(const std::string& content, const engine::PinChange& change,
@@ -109,7 +101,7 @@ Result<std::vector<engine::ListedContent>> list_contents(const Client& agent) {
 
 Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
                                                            std::vector<ContentId> ids) {
-  return agent.ask_for<std::vector<engine::ListedContent>>(list_request(agent, std::move(ids)),
+  return agent.ask_for<std::vector<engine::ListedContent>>(agent::ListRequest{std::move(ids)},
                                                            "contents");
 }
 
@@ -117,14 +109,9 @@ Result<nlohmann::json> list_contents_json(const Client& agent) {
   return agent.ask_for<nlohmann::json>(agent::ListRequest(), "contents");
 }
 
-bool knows_owners(const Client& agent) { return agent.knows(agent::PinRequest::kOp, "owner"); }
-
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
-  nlohmann::json request = pin_request(content, change);
-  // An agent of version 0.2 has one pin for all owners.
-  if (!knows_owners(agent)) request.erase("owner"), request.erase("release");
-  return agent.ask_for<engine::Changed>(request);
+  return agent.ask_for<engine::Changed>(pin_request(content, change));
 }
 
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content) {
@@ -146,8 +133,7 @@ Result<Link> link_of(const Client& agent, const std::string& content) {
 }
 
 Status copy_to_store(const Client& agent, const ContentId& id) {
-  const bool has_owner = agent.knows(agent::CopyInRequest::kOp, "owner");
-  P2P_TRY(agent.ask(agent::CopyInRequest{id.hex(), has_owner ? engine::kOperator : ""}));
+  P2P_TRY(agent.ask(agent::CopyInRequest{id.hex(), engine::kOperator}));
   return {};
 }
 

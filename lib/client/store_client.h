@@ -15,9 +15,6 @@ Result<nlohmann::json> list_contents_json(const Client& agent);
 Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
                                                            std::vector<ContentId> ids);
 
-// False for an agent before 0.3.0, which has one pin for all owners.
-bool knows_owners(const Client& agent);
-
 // In these `content` is a name or an id prefix, as `p2p list` shows them.
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change);

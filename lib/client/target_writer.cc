@@ -100,7 +100,6 @@ class TargetWriter final : public engine::ProxyHandle {
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
     if (!request_.part.empty() && !request_.pin) notes_.present = parts_at(target_, content_);
-    if (!source_.takes_chunk_ranges) return fetch();
     if (!target_.placement.updates) return may_be_taken() ? request_manifest() : fetch();
     if (!link->known_manifest) return request_manifest();
     P2P_ASSIGN(Manifest known, decode_manifest(*link->known_manifest));
@@ -218,7 +217,7 @@ class TargetWriter final : public engine::ProxyHandle {
       if (const auto handler = std::exchange(events_.on_open, nullptr)) handler();
     };
     events.on_progress = [this](const engine::FetchProgress& now) {
-      if (source_.reports_is_folder) go_on(on_named(now));
+      go_on(on_named(now));
       if (const auto handler = events_.on_progress) handler(now);
     };
     events.on_complete = [this](const engine::FetchProgress& done) {

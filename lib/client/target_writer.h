@@ -32,8 +32,6 @@ struct CopySource {
   std::function<std::unique_ptr<CachedHandle>(engine::Request, engine::AttemptNotes,
                                               engine::Events)>
       open;
-  bool takes_chunk_ranges = true;
-  bool reports_is_folder = true;
   std::filesystem::path folder = {};
   RequestSpace request_space = nullptr;  // null unless the cache can download into a target
   // Has the cache serve the link's content from the finished target. Blocks. Null if it cannot.

@@ -54,8 +54,7 @@ struct CheckResult {
   }
 };
 
-// Blocks, and fails with Cause::kUnsupported if the agent is too old.
-// Leaves `mirror` and `grants` empty.
+// Blocks. Leaves `mirror` and `grants` empty.
 Result<AgentInfo> agent_info(const client::Client& agent);
 
 }  // namespace p2p::doctor

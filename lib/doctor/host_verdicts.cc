@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/too_old.h"
 
 namespace p2p::doctor {
 namespace {
@@ -69,10 +70,9 @@ Finding judge_agent(const AgentFacts& facts) {
     case kFails:
       return finding(Level::kProblem, "error", absl::StrCat(agent, " fails: ", facts.detail),
                      "check that the path is an agent's socket, and read the agent's log");
-    case kOlder:
-      return finding(Level::kWarning, "older",
-                     agent + " is of an older version, so its port and fetches cannot be checked",
-                     "restart it with this version: `systemctl restart p2p-agent`");
+    case kTooOld:
+      return finding(Level::kProblem, "older", too_old_text(agent),
+                     "if a later version is installed, restart it: `systemctl restart p2p-agent`");
   }
   if (facts.is_stopping)
     return finding(Level::kWarning, "stopping", agent + " is stopping, and takes no new work",

@@ -18,7 +18,7 @@ inline constexpr std::uint64_t kMinDiskSpaceBytes = 4 * kMiB;
 inline constexpr std::uint64_t kMinFreeInodes = 8;
 
 struct AgentFacts {
-  enum class State { kRunning, kOlder, kAbsent, kStale, kForbidden, kHangs, kFails };
+  enum class State { kRunning, kTooOld, kAbsent, kStale, kForbidden, kHangs, kFails };
   State state = State::kAbsent;
   std::string socket = {};
   bool is_expected = false;  // its socket is named, or a file configures it

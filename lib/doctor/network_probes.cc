@@ -118,6 +118,7 @@ class Prober {
     const Error& error = answer->error();
     if (trace.opened) return kRejected;
     if (error.code == ErrorCode::kRefused) return kWrongKey;
+    if (error.cause == Cause::kUnsupported) return kTooOld;
     if (trace.answered - pending.began >= setup_.timeout) return kTimeout;
     if (error.cause == Cause::kConnectionRefused) return kRefused;
     const bool hung_up = error.cause == Cause::kConnectionLost;
@@ -213,7 +214,8 @@ NetworkFacts::Standing standing_of(const node::MemberList& list,
   return standing;
 }
 
-// Returns the TCP addresses of a few live members, preferably on other hosts.
+// Returns the TCP addresses of a few live members, preferably on other hosts, and of those that are
+// too old.
 Result<std::vector<HostPort>> probe_members(net::SteppedLoop& loop, const NetworkSetup& setup,
                                             NetworkFacts& facts) {
   using enum NetworkFacts::Join::State;
@@ -272,6 +274,10 @@ Result<std::vector<HostPort>> probe_members(net::SteppedLoop& loop, const Networ
   }
   remote.insert(remote.end(), local.begin(), local.end());
   remote.resize(std::min(remote.size(), kMaxProbedMembers));
+
+  P2P_ASSIGN(const auto too_old, node::find_too_old_members(loop, setup.keys, list));
+  for (const HostPort& member : too_old)
+    if (std::ranges::count(remote, member) == 0) remote.push_back(member);
   return remote;
 }
 

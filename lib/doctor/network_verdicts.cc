@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "absl/strings/str_cat.h"
+#include "base/too_old.h"
 #include "base/units.h"
 
 namespace p2p::doctor {
@@ -54,6 +55,10 @@ Finding describe(const Contact& contact, const std::string& role, KeyState key) 
       return finding("wrong_service",
                      StrCat("does not speak the p2p protocol (", contact.detail, ")"),
                      "use the port of its --listen, not that of --http or of another program");
+    case Outcome::kTooOld:
+      return FindingMaker{role, contact.address}(
+          Level::kProblem, "older", too_old_text(StrCat(role, " ", contact.address)),
+          "until it is upgraded, this host and that one refuse each other");
     case Outcome::kRejected:
       return finding("rejected", StrCat("rejects lookups (", contact.detail, ")"),
                      "check that the address is a tracker's, and not an agent's or a seeder's");
@@ -174,6 +179,7 @@ Findings judge_members(const NetworkFacts& facts) {
   for (const Contact& member : facts.members) {
     if (member.is_ok()) continue;
     Finding& finding = findings.emplace_back(describe(member, "member", facts.key));
+    if (member.outcome == Outcome::kTooOld) continue;
     finding.message += "; it is alive over UDP, but lookups need TCP";
     if (any_ok(facts.members) || any_ok(facts.trackers)) soften(finding);
   }
@@ -358,10 +364,10 @@ Findings judge_inbound(const NetworkFacts& facts, const std::vector<Contact>& ow
     findings.push_back(
         {"inbound", Level::kUnknown, "no_witness", facts.listen->to_string(),
          StrCat("not tested whether peers can connect to this host: ",
-                any_ok(owners) ? "the trackers and members that respond are too old, or busy"
+                any_ok(owners)                 ? "the trackers and members that respond are busy"
                 : facts.link_witnesses.empty() ? "that takes a tracker or member that responds"
                                                : "the link's trackers and seeders are on this "
-                                                 "host, unreachable, too old or busy"),
+                                                 "host, unreachable or busy"),
          "seed a file here, and run `p2p doctor LINK` on another host"});
   }
   return findings;

@@ -24,6 +24,7 @@ struct Contact {
     kTimeout,
     kUnreachable,  // no route, or the other side is busy
     kNotP2p,
+    kTooOld,
     kWrongKey,
     kOpenCluster,  // it has no cluster key, and this host has one
     kRejected,     // the handshake succeeded, but it does not answer lookups

@@ -33,12 +33,12 @@ class Handle {
 
   // These are valid from on_open on.
   virtual ContentId content() const = 0;
-  virtual std::optional<SwarmId> swarm() const = 0;  // an old agent does not report it
+  virtual std::optional<SwarmId> swarm() const = 0;
   virtual std::shared_ptr<const Manifest> manifest() const = 0;
   // The selected files, less those that the target is known to have. Null without patterns.
   virtual const Part* part() const { return nullptr; }
   // Needs Request::reads. For a bucket, the modification time of each entry of the manifest, as
-  // Unix time or 0. Empty for other contents, and from an old agent.
+  // Unix time or 0. Empty for other contents.
   virtual std::vector<std::int64_t> object_times() const { return {}; }
   // Needs Request::reads. A read waits for its chunks and raises their priority. Reads fail with
   // kInterrupted once the handle is gone.
@@ -64,8 +64,7 @@ struct Events {
   std::function<void(const std::string&)> on_warning = nullptr;
 };
 
-// A row of `p2p list`, with the keys and values of docs/json.md. Fields that an old agent does not
-// report keep their defaults.
+// A row of `p2p list`, with the keys and values of docs/json.md.
 struct ListedContent {
   std::string id, swarm, name, source, state, activity, access, problem, problem_kind;
   std::uint64_t bytes = 0, bytes_verified = 0, bytes_older = 0, peers = 0;
@@ -83,7 +82,7 @@ struct Changed {
   std::vector<std::string> owners = {};  // that keep them now; for remove(), that did
 };
 
-// An owner adds and removes only its own pin. An agent of version 0.2 has one pin for all.
+// An owner adds and removes only its own pin.
 struct PinChange {
   bool pinned = true;
   std::string owner = {};  // empty: the operator

@@ -108,8 +108,8 @@ struct BlobSource {
   // False if the origin's word for each range is final, so that readers wait for no check.
   bool awaits_check = true;
   FileIds ids = nullptr;  // of the objects of a resolved URL
-  // A hash of the objects' modification times, or 0. Version 0.2 leaves them out of `digest`, and
-  // this one does so while it can; see date_blob().
+  // A hash of the objects' modification times, or 0. They are left out of `digest` while that is
+  // safe; see date_blob().
   std::uint64_t edition = 0;
   std::uint64_t selection = 0;  // see StoredBlob
   // For an only copy: the ids of the objects that its target has already, and empty ones for the

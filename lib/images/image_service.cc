@@ -159,11 +159,9 @@ void ImageService::remember_part(const std::string& name, bool is_root, BlobKind
 // ---- clients ----
 
 Result<MirrorStatus> mirror_status(const client::Client& agent) {
-  P2P_TRY(agent.understands(agent::MirrorStatusRequest()));
   const auto response = agent.ask(agent::MirrorStatusRequest());
   if (!response && response.error().code == ErrorCode::kUsage) return no_mirror_error();
   P2P_ASSIGN(auto status, client::decode_response<MirrorStatus>(response));
-  if (status.registry_urls.empty()) status.registry_urls = status.registries;
   (status.json = *response).erase("event");
   return status;
 }
@@ -173,8 +171,6 @@ Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull&
   return agent.ask(image_request(kImagesFetchOp, request),
                    [&](const auto& event, auto&) { on_progress(event); });
 }
-
-bool takes_logins(const client::Client& agent) { return agent.knows(kImagesFetchOp, "login"); }
 
 std::unique_ptr<client::Call> hold_image(
     const client::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
@@ -188,10 +184,6 @@ std::unique_ptr<client::Call> hold_image(
   };
   return std::make_unique<client::Call>(callee, image_request(kImagesHoldOp, request),
                                         client::CallHandlers{on_event, on_end}, own_hold_service);
-}
-
-Status check_can_hold(const client::Client& agent, const ImagePull& request) {
-  return agent.understands(image_request(kImagesHoldOp, request));
 }
 
 }  // namespace p2p::images

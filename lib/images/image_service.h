@@ -67,7 +67,7 @@ struct MirrorStatus {
   };
   std::string mirror;  // its address
   std::vector<std::string> registries;
-  std::vector<std::string> registry_urls;  // HOST=URL; only the hosts from an older agent
+  std::vector<std::string> registry_urls;  // HOST=URL
   std::uint64_t requests = 0, hits = 0, bytes = 0, forwarded = 0, remembered = 0;
   std::map<std::string, std::uint64_t> refusals;
   std::vector<Image> images;
@@ -78,7 +78,7 @@ struct MirrorStatus {
     P2P_KEYS(kOptional, registry_urls, hits, forwarded, remembered, refusals, services);
   }
 };
-// Blocks. Cause::kUnsupported if the agent has no mirror, or is too old for one.
+// Blocks. Cause::kUnsupported if the agent has no mirror.
 Result<MirrorStatus> mirror_status(const client::Client& agent);
 
 struct ImagePull {
@@ -107,8 +107,6 @@ struct PulledImage {
 // Pulls the image through the agent's mirror, and returns a PulledImage. Blocks.
 Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress);
-// An older agent takes no login, and fetches only public images.
-bool takes_logins(const client::Client& agent);
 
 struct HeldImage {
   std::vector<ContentId> contents;
@@ -124,6 +122,5 @@ struct HeldImage {
 std::unique_ptr<client::Call> hold_image(
     const client::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
     const std::function<void(const Result<HeldImage>&)>& on_held);
-Status check_can_hold(const client::Client& agent, const ImagePull& request);
 
 }  // namespace p2p::images

@@ -63,7 +63,6 @@ Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> ta
 
 Result<std::vector<StoredImage>> stored_images(const client::Client& agent,
                                                const std::string& wanted) {
-  if (!agent.knows(agent::StoredImagesRequest::kOp)) return std::vector<StoredImage>();
   return agent.ask_for<std::vector<StoredImage>>(agent::StoredImagesRequest{wanted}, "images");
 }
 

@@ -14,7 +14,7 @@ Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> ta
                    const agent::StoredImagesRequest& request, const agent::Tell& tell);
 
 // `wanted` may be a name with a digest, which is then among the results if that manifest is stored.
-// Empty for an agent before 0.6.0. Blocks.
+// Blocks.
 Result<std::vector<StoredImage>> stored_images(const client::Client& agent,
                                                const std::string& wanted = {});
 

@@ -118,7 +118,7 @@ class Controller : public Role {
   }
 
   // A namespace that is newer than the release lacks the chart's Role, so only a POST is allowed
-  // there. The POST comes second, since the charts before 0.6.0 do not allow it.
+  // there.
   Result<JobResult> apply_to_claim(Change change, Attempt& attempt) {
     Result<JobResult> result = apply(change, attempt);
     if (result || result.error().code != ErrorCode::kRefused) return result;

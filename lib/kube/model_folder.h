@@ -8,8 +8,6 @@
 //   .sources/NAME  a hash of the version's source. The model's pod holds a shared lock on it
 //   .failing/NAME  the model's pod holds a shared lock on it while its last fetch has failed
 //   .new-NAME      the next version, until it is complete
-//
-// Version 0.3.0 has no stamps, and can use the same folder at the same time.
 #pragma once
 
 #include <filesystem>

@@ -161,7 +161,6 @@ void add_netrc_login(const std::string& url, Caller& caller) {
   };
   caller.login = authorization(parts->host);
   if (!caller.login.empty() || authorization("").empty()) return;
-  // An agent of version 0.4.0 does not check this.
   if (const Status allowed = check_default_login(url); !allowed)
     caller.netrc_problem = allowed.error().message;
   else

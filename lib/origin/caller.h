@@ -62,7 +62,7 @@ struct Caller {
   std::string default_login;
   std::string netrc_problem;  // why its login is not used; it stays in the command
   std::string warning;        // about a setting that is ignored; the command shows it
-  // For messages: where `credentials` and `headers` come from. Older commands leave it empty.
+  // For messages: where `credentials` and `headers` come from.
   std::vector<std::string> credential_names;
   // The command has a proxy that its agent lacks, and reads the URL itself if the agent cannot.
   bool has_other_route = false;

@@ -179,9 +179,7 @@ std::string selecting_headers(const Headers& headers, const Answer& file) {
 
 Request web_request(const std::string& url, const Caller& caller) {
   Request request{.url = url, .headers = caller.headers, .certificates = caller.certificates};
-  // A client of version 0.2.0 passes a login for a presigned URL too.
-  request.uses_netrc = !caller.login.empty() && !is_presigned(url) &&
-                       !has_header_named(request.headers, "Authorization");
+  request.uses_netrc = !caller.login.empty() && !has_header_named(request.headers, "Authorization");
   if (request.uses_netrc) request.headers.emplace_back("Authorization", caller.login);
   return request;
 }

@@ -107,14 +107,6 @@ TEST_CASE("a request survives its JSON form, whose keys the agent declares") {
   }
 }
 
-TEST_CASE("a plain request has only keys that the first released agent knows") {
-  check_keys(FetchRequest::of({.source = some_link(),
-                               .trackers = {{"tracker.example", 1}},
-                               .target = engine::Target(),
-                               .pin = true}),
-             first_requests());
-}
-
 TEST_CASE("a request with a wrong value is refused") {
   for (const char* line :
        {R"({"link": "nonsense"})", R"({"url": "http://a.example", "sha256": "12"})",

@@ -16,8 +16,6 @@ std::string refusal_of(const json& request, const Requests& known) {
   return understood ? "" : understood.error().message;
 }
 
-const Requests kFirst = first_requests();
-
 Requests later() {
   Requests requests = own_requests();
   requests["gc"].insert("dry_run");
@@ -27,20 +25,27 @@ Requests later() {
 
 }  // namespace
 
-TEST_CASE("this version understands all that the first did") {
-  for (const auto& [op, keys] : first_requests()) {
-    json request = {{"op", op}};
-    for (const std::string& key : keys) request[key] = 1;
-    CHECK(refusal_of(request, own_requests()).empty());
-    CHECK(own_requests().at(op).size() >= keys.size());
-  }
+TEST_CASE("the agent lists the keys without effect that a command of 0.8.0 sends") {
+  const json fetch = {{"op", "fetch"}, {"gs_or_az", 1}, {"tell_open", 1}, {"tell_waiting", 1}};
+  CHECK(refusal_of(fetch, own_requests()).empty());
+  const json seed = {{"op", "seed"}, {"tell_refused", 1}, {"tell_uploads", 1}};
+  CHECK(refusal_of(seed, own_requests()).empty());
+}
+
+TEST_CASE("a command before 0.8.0 is refused") {
+  const std::string tag_of_0_8 = "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
+  CHECK(check_command_version({.brief = tag_of_0_8}).has_value());
+  CHECK(own_requests_tag() != tag_of_0_8);  // or it would ask again, without its tag
+  CHECK(check_command_version({.brief = "another", .version = "1.0.0"}).has_value());
+  for (const char* brief : {"", "another"})
+    CHECK(check_command_version({.brief = brief}).error().cause == Cause::kUnsupported);
 }
 
 TEST_CASE("what an agent would skip is not asked of it, and the person hears why") {
   for (const auto& [request, unknown] :
        {std::pair{json{{"op", "gc"}, {"dry_run", true}}, "dry_run"},
         {json{{"op", "dance"}}, "dance"}}) {
-    CHECK(refusal_of(request, kFirst).find(unknown) != std::string::npos);
+    CHECK(refusal_of(request, own_requests()).find(unknown) != std::string::npos);
     CHECK(refusal_of(request, later()).empty());
   }
   CHECK_FALSE(refusal_of({{"op", "dance"}, {"slowly", true}}, later()).empty());

@@ -221,14 +221,12 @@ TEST_CASE_METHOD(
   CHECK_FALSE(user.has_ended());
 }
 
-TEST_CASE_METHOD(FakeEngine, "the driver stops at kMaxRepeats and kMaxListingAttempts") {
-  fetch_url({.fallbacks = {.relisting = Relisting::kByCount, .skips_store = true}});
+TEST_CASE_METHOD(FakeEngine, "the driver stops at kMaxRepeats") {
+  fetch_url({.fallbacks = {.skips_store = true}});
   fail_attempt(kStoreIsFull);
-  const bool has_changed = GENERATE(true, false);
-  const Error why = has_changed ? corrupt_error(Cause::kSourceChanged, "changed")
-                                : corrupt_error("deleted").on(Side::kStore);
+  const Error why = corrupt_error("deleted").on(Side::kStore);
 
-  for (unsigned i = 0; i < (has_changed ? kMaxListingAttempts : kMaxRepeats + 1); ++i) {
+  for (unsigned i = 0; i < kMaxRepeats + 1; ++i) {
     REQUIRE_FALSE(opened.back().is_closed);
     fail_attempt(why);
   }

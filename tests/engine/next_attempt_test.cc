@@ -24,10 +24,10 @@ struct AttemptDigits {
 // Nothing after the last one.
 std::optional<Attempt> numbered_attempt(unsigned number) {
   AttemptDigits digits{number};
-  Attempt attempt{digits.up_to(Route::kOwnProcess),
-                  digits.up_to(Progress::kComplete),
-                  {digits.up_to(Relisting::kByEngine), digits.up_to(Reconnect::kHandle),
-                   digits.up_to(Bypass::kAlways)}};
+  Attempt attempt{
+      digits.up_to(Route::kOwnProcess),
+      digits.up_to(Progress::kComplete),
+      {digits.up_to(true), digits.up_to(Reconnect::kHandle), digits.up_to(Bypass::kAlways)}};
   for (bool* flag : {&attempt.fallbacks.frees_space, &attempt.fallbacks.skips_store,
                      &attempt.fallbacks.waits_for_origin, &attempt.is_url, &attempt.is_demanded_now,
                      &attempt.shares_disk, &attempt.has_other_access, &attempt.is_reconnecting,
@@ -61,7 +61,7 @@ bool comes_to_an_end(const Attempt& attempt, NextAttempt next) {
     case NextAttempt::kWaitForAgent:
       return attempt.may_repeat || (only_holds && allowed.reconnect == Reconnect::kHandle);
     case NextAttempt::kListAgain:
-      return allowed.relisting != Relisting::kNever;
+      return allowed.lists_again;
     case NextAttempt::kFreeSpace:
       return allowed.frees_space;
     case NextAttempt::kSkipStore:

@@ -69,10 +69,7 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   return {};
 }
 
-void check_agent(Job& job, AgentUse use) {
-  if ((use == AgentUse::kIfCompatible || !job.needs_agent()) &&
-      !client::AgentEngine::supports(*job.agent, job.request))
-    return job.bypass_agent("it is too old for this request");
+void check_agent(Job& job) {
   const auto* const link = job.request.link();
   const bool needs_gossip =
       link != nullptr && link->secret && link->trackers.empty() && !link->members.empty();
@@ -145,8 +142,8 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   P2P_TRY(resolve_source(source, options, use, job));
   if (std::holds_alternative<engine::UrlSource>(job.request.source)) {
     job.is_blob = true;
-    // By default a mistyped URL fails at once. P2P_PATIENCE is set for all commands of a host, and
-    // says nothing about one URL.
+    // By default a mistyped URL fails at once. P2P_STALL_TIMEOUT is set for all commands of a host,
+    // and says nothing about one URL.
     job.waits_for_origin =
         !origin_of("--stall-timeout").empty() && !origins().host_wide.contains("--stall-timeout");
   }
@@ -156,7 +153,7 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
     return job;
   }
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
-  check_agent(job, use);
+  check_agent(job);
   return job;
 }
 

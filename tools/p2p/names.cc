@@ -66,7 +66,7 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
   if (agent && release::serves_names(*agent) && !demands_agent(options.agent))
     if (auto direct = direct_sessions(options)) fallback = *std::move(direct);
   const bool has_key =
-      !options.cluster_key.empty() || (agent && !agent->status().key_hints().empty());
+      !options.cluster_key.empty() || (agent && !agent->status().key_hints.empty());
   const Duration refusal_timeout = !has_key                               ? Duration::zero()
                                    : origin_of("--stall-timeout").empty() ? release::kKeyReloadTime
                                                                           : timeout;

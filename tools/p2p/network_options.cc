@@ -48,8 +48,8 @@ void warn_of_other_key(const client::Client& agent, const std::string& key) {
   std::error_code ignored;
   const auto keys =
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
-  if (!keys || keys->empty() || !agent.status().cluster_keys || shares_key(agent, *keys)) return;
-  const std::vector<std::string> ids = agent.status().key_hints();
+  if (!keys || keys->empty() || shares_key(agent, *keys)) return;
+  const std::vector<std::string> ids = agent.status().key_hints;
   net::log_warn("P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)),
                 ", but the agent uses ", ids.empty() ? "none" : "its own, " + ids.front(),
                 "; to use yours, pass --no-agent");
@@ -116,7 +116,7 @@ void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_
 }
 
 bool shares_key(const client::Client& agent, const Keyring& keys) {
-  const std::vector<std::string> ids = agent.status().key_hints();
+  const std::vector<std::string> ids = agent.status().key_hints;
   return std::ranges::any_of(keys.secrets(), [&](const Secret& key) {
     return std::ranges::count(ids, hint_text(key_hint_of(key))) > 0;
   });
@@ -225,7 +225,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   for (const std::string& flag : flags)
     if (!is_host_wide(flag) || !agent_listens(options.agent))
       return bypass(flag, options.agent, use);
-  // Earlier releases ran a command that has its own limits without the agent.
+  // A command with its own limits must not fail because of the agent.
   const bool is_optional =
       use == AgentUse::kIfCompatible ||
       (use == AgentUse::kIfRunning && !std::ranges::all_of(limits, is_host_wide));
@@ -242,19 +242,13 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
     warn_of_forbidden_agent(options.agent);
     return agent;
   }
-  // The first release does not report its settings.
   const agent::AgentStatus& status = agent->status();
   const auto is_own = [](const char* flag) {
     return !origin_of(flag).empty() && !is_host_wide(flag);
   };
-  if (!client::takes_limits(*agent)) {
-    if (scope == LimitScope::kRequest && !std::ranges::all_of(limits, is_host_wide))
-      net::log_info("the agent is too old to apply a command's rate limit; upgrade it");
-    scope = LimitScope::kProcess;
-  }
   for (const std::string& flag : process_flags(options, scope)) {
     if (is_host_wide(flag) && status.has_setting(flag.substr(2))) continue;
-    // Earlier releases used a named or required agent in spite of such a variable.
+    // A named or required agent is used in spite of such a variable.
     if (!is_host_wide(flag) || std::ranges::count(flags, flag) > 0 ||
         (use != AgentUse::kRequired && options.agent.socket.empty()))
       return bypass(flag, options.agent, use);

@@ -68,8 +68,8 @@ bool shares_key(const client::Client& agent, const Keyring& keys);
 enum class AgentUse {
   kIfRunning,
   kRequired,  // the result is an agent or an error
-  // The command must not fail because of the agent, since earlier releases ran it without one. A
-  // dead socket is an error only if --agent was typed.
+  // The command must not fail because of the agent. A dead socket is an error only if --agent was
+  // typed.
   kIfCompatible,
 };
 // A command that seeds has no request that would last as long as its limits must.

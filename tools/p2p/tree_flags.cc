@@ -62,13 +62,12 @@ void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
   add_selection_flags(command, flags);
   add_option(command, "-a,--archive", flags.archive,
              "Preserve modes, times, hard links, owners and extended attributes. The content id "
-             "covers them, and fetching needs p2p 0.2 or later")
+             "covers them")
       ->group(FlagGroup::kSelection)
       ->frequent();
-  add_flag_option(
-      command, "--chunking MODE", flags.chunking,
-      "How to cut a folder into chunks: `fixed` (the default), or `files`, so that an "
-      "update reads only the changed files. That changes the id, and fetching needs p2p 0.7")
+  add_flag_option(command, "--chunking MODE", flags.chunking,
+                  "How to cut a folder into chunks: `fixed` (the default), or `files`, so that an "
+                  "update reads only the changed files. That changes the id")
       ->group(FlagGroup::kSelection);
 }
 

@@ -73,16 +73,9 @@ Time AttemptDriver::deadline_from(Time start) const {
   return request_.timeout > Duration::zero() ? start + request_.timeout : kNever;
 }
 
-Relisting AttemptDriver::relisting() const {
-  const UrlSource* const url = pending_url();
-  if (url == nullptr || request_.demand != Demand::kNow) return Relisting::kNever;
-  if (request_.reads || request_.detach) return Relisting::kNever;
-  if (route_ == Route::kOwnProcess) return Relisting::kByEngine;
-  if (routes_.fallbacks.relisting != Relisting::kByCount) return routes_.fallbacks.relisting;
-
-  const bool has_attempts = relistings_ + 1 < kMaxListingAttempts;
-  return has_attempts && origin::scheme_traits(url->url).is_object_store ? Relisting::kByCount
-                                                                         : Relisting::kNever;
+bool AttemptDriver::may_list_again() const {
+  if (pending_url() == nullptr || request_.demand != Demand::kNow) return false;
+  return !request_.reads && !request_.detach;
 }
 
 Attempt AttemptDriver::situation() const {
@@ -97,7 +90,7 @@ Attempt AttemptDriver::situation() const {
                   .has_other_access = routes_.has_other_access,
                   .is_reconnecting = loss_.has_value(),
                   .may_repeat = repeats_ < kMaxRepeats};
-  attempt.fallbacks.relisting = relisting();
+  attempt.fallbacks.lists_again = may_list_again();
 
   if (loss_) {
     const bool has_last_resort =
@@ -135,7 +128,7 @@ AttemptNotes AttemptDriver::next_notes() const {
   if (pending_url() == nullptr) return notes;
 
   notes.is_retry = relistings_ > 0;
-  if (relisting() == Relisting::kByEngine) notes.retry_key = retry_key_;
+  if (may_list_again()) notes.retry_key = retry_key_;
   const bool is_mount =
       request_.demand == Demand::kBackground || request_.demand == Demand::kOnRead;
   if (is_mount && opened_route_) notes.mounted = content_;
@@ -169,7 +162,6 @@ void AttemptDriver::on_open() {
 
   // Readers that have seen checked data must not see a new download before its check.
   if (progress_ != Progress::kComplete || request_.demand != Demand::kNow) on_connected();
-  // For an earlier agent, it is certain only now that the store was the obstacle.
   if (std::exchange(opened_route_, route_) != route_ && route_ == Route::kSkippedStore)
     net::log_info("the agent's store has no space for ", inner_->manifest()->name,
                   ", so it goes only to the target, as with --copy none");

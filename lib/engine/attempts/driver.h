@@ -13,7 +13,6 @@ namespace p2p::engine {
 
 class ReplayedReads;
 
-inline constexpr unsigned kMaxListingAttempts = 5;  // for Relisting::kByCount
 // A download starts again this often after the loss of its agent or of another command's copy.
 inline constexpr unsigned kMaxRepeats = 32;
 
@@ -24,7 +23,7 @@ using FindEngine = std::function<Result<Engine*>()>;
 struct Routes {
   FindEngine agent = nullptr;                          // null without an agent
   FindEngine own = nullptr;                            // may be null if the agent is never bypassed
-  Fallbacks fallbacks = {};                            // `relisting` is the agent's
+  Fallbacks fallbacks = {};                            // but for `lists_again`
   bool shares_disk = false, has_other_access = false;  // as in Attempt
   std::string proxy_advice = {};  // logged if the agent is bypassed since it cannot connect
 
@@ -60,7 +59,7 @@ class AttemptDriver final : public ProxyHandle {
   const UrlSource* pending_url() const;
   Route first_route() const;
   Time deadline_from(Time start) const;
-  Relisting relisting() const;
+  bool may_list_again() const;
   Attempt situation() const;
   Request next_request() const;
   AttemptNotes next_notes() const;

@@ -38,11 +38,6 @@ bool waits_for_agent(const Attempt& attempt, const Error& failure) {
   return survives && is_agent_lost(failure);
 }
 
-bool lists_again(Relisting relisting, const Error& failure) {
-  if (relisting == Relisting::kByEngine) return failure.cause == Cause::kListingOutdated;
-  return relisting == Relisting::kByCount && failure.cause == Cause::kSourceChanged;
-}
-
 bool bypasses_agent(const Attempt& attempt, const Error& failure) {
   const Bypass bypass = attempt.fallbacks.bypass;
   if (bypass == Bypass::kNever || attempt.route == Route::kOwnProcess) return false;
@@ -76,7 +71,7 @@ NextAttempt next_attempt(const Attempt& attempt, const Error& failure) {
   const Fallbacks& allowed = attempt.fallbacks;
   if (waits_for_agent(attempt, failure)) return kWaitForAgent;
   if (attempt.progress >= Progress::kRead) return kFail;
-  if (lists_again(allowed.relisting, failure)) return kListAgain;
+  if (allowed.lists_again && failure.cause == Cause::kListingOutdated) return kListAgain;
 
   if (attempt.route == Route::kStore) {
     const bool is_its_disk_full = attempt.shares_disk && failure.code == ErrorCode::kDiskFull;

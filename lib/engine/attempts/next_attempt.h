@@ -22,13 +22,6 @@ enum class Progress {
   kComplete,
 };
 
-// Selects the side that decides whether a changed bucket is listed again.
-enum class Relisting {
-  kNever,     // an agent before 0.4.0 would download all objects again
-  kByCount,   // an agent of 0.4.0 does not count the attempts of each object
-  kByEngine,  // see AttemptNotes::retry_key
-};
-
 // When the command's own process may take over from the agent.
 enum class Bypass {
   kNever,
@@ -45,7 +38,7 @@ enum class Reconnect {
 
 // The fallbacks that a command and its agent permit.
 struct Fallbacks {
-  Relisting relisting = Relisting::kByEngine;
+  bool lists_again = true;  // if the engine says so; see AttemptNotes::retry_key
   Reconnect reconnect = Reconnect::kNothing;
   Bypass bypass = Bypass::kNever;
   bool frees_space = false;  // the caller has pins to give up

@@ -60,7 +60,7 @@ bool is_tight_disk(const std::filesystem::path& path, std::uint64_t bytes) {
 }
 
 // Nothing if no file can be deleted before the download. An agent does not know the flags of an
-// only copy, and gets an empty path from an old command.
+// only copy.
 std::optional<std::filesystem::path> place_of_deletions(const SyncScope& scope) {
   if (scope.consumer.wants_only_copy()) return scope.source.only_copy_at;
   const auto& target = scope.request.target;

@@ -33,7 +33,7 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing);
 // Without chunk hashes.
 std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob);
 
-// Makes the objects' times part of the id. Version 0.2 does not share such a blob, so this is only
+// Makes the objects' times part of the id. That changes the id, so this is only
 // for ETags that do not look like hashes, or that were seen with other times.
 void date_blob(BlobSource& blob);
 // Whether the stored blob has the same ETags, but its objects were modified since.

@@ -177,15 +177,17 @@ Result<FoundAgent> examine_agent(const std::string& named, bool is_expected) {
                         : kFails;
     return found;
   }
-  P2P_ASSIGN(found.client, client::Client::at(facts.socket));
-  const auto about = doctor::agent_info(*found.client);
-  facts.state = !about && about.error().cause == Cause::kUnsupported ? kOlder : kRunning;
-  if (facts.state == kOlder) return found;
-  if (!about) return about.error();
-  facts.version = about->version;
+  auto client = client::Client::at(facts.socket);
+  if (!client && client.error().cause == Cause::kUnsupported) {
+    facts.state = kTooOld;
+    return found;
+  }
+  P2P_ASSIGN(found.client, std::move(client));
+  P2P_ASSIGN(found.info, doctor::agent_info(*found.client));
+  facts.state = kRunning;
+  facts.version = found.info.version;
   facts.own_version = kProgramVersion;
   facts.is_stopping = found.client->status().stopping;
-  found.info = *about;
   return found;
 }
 
@@ -382,7 +384,7 @@ void check_key(Checkup& checkup, DoctorContext& context, bool is_agents_file, bo
   context.network.keys = (*read)->second;
   facts.is_agents_file = is_agents_file;
   if (context.agent) {
-    facts.agent_hints = context.agent->status().key_hints();
+    facts.agent_hints = context.agent->status().key_hints;
     facts.agent_failure = context.agent->status().key_file_problem;
   }
   if (context.agent || !file.empty() || !may_be_closed) checkup.add(doctor::judge_key(facts));
@@ -428,7 +430,7 @@ Findings adapted_to_user_services(Findings findings) {
     };
     if (is("agent", "not_running") || is("agent", "stale_socket"))
       finding.advice = "start it by `" + service_command("agent") + "`";
-    if (is("agent", "older") || is("config", "needs_restart"))
+    if (is("config", "needs_restart"))
       finding.advice = "stop the agent, and start it by `" + service_command("agent") + "`";
     if (is("tracker", "refused") && may_exist(*folder / "tracker.toml"))
       finding.advice += "; this host's tracker starts by `" + service_command("tracker") + "`";
@@ -457,7 +459,6 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
     for (const char* flag : {"--listen", "--advertise", "--gossip", "--join"})
       warn_of_no_effect(flag, "with an agent, whose settings are checked; pass --no-agent");
   } else if (!is_alone) {
-    context.has_older_agent = state == AgentFacts::State::kOlder;
     adopt_settings(context, agent, config.config);
   }
   if (config.finding && (!is_alone || config.finding->level == Level::kProblem))

@@ -153,8 +153,6 @@ Status resolve_link(const DoctorContext& context, const SourceOptions& source,
     found.id = source.text;
     found.is_stored = true;
     return {};
-  } else if (!link && context.has_older_agent) {
-    link = link_or_content(source.text, context.options.agent);
   }
   P2P_ASSIGN(found.link, std::move(link));
   found.id = found.link->content.hex();
@@ -247,19 +245,10 @@ Status check_fetchable(const Link& link, const NetworkOptions& options,
                        const std::optional<client::Client>& agent, Duration timeout) {
   constexpr Duration kRetry = std::chrono::seconds(1), kResponseTimeout = std::chrono::seconds(5);
   DoctorContext context{options};
-  if (agent) {
-    const auto about = doctor::agent_info(*agent);
-    if (!about && about.error().cause != Cause::kUnsupported) return about.error();
-    if (about) context.agent = agent;
-  }
+  context.agent = agent;
   context.network.timeout = kResponseTimeout;
-  if (!agent) {
-    P2P_ASSIGN(context.network.keys, read_cluster_keys(options.cluster_key));
-  } else if (!context.agent) {
-    // An agent of version 0.1 has the key, but cannot probe a swarm.
-    net::log_warn("the agent is too old to check whether the release can be fetched");
-    return {};
-  }
+  if (!agent) P2P_SET(context.network.keys, read_cluster_keys(options.cluster_key));
+
   // The hosts of a tracker that has just restarted need a moment.
   for (const Time deadline = net::Loop::now() + timeout;;) {
     P2P_ASSIGN(const Findings findings, client::read_answers([&] {

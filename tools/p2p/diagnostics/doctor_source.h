@@ -17,9 +17,8 @@ namespace p2p::cli {
 struct DoctorContext {
   NetworkOptions options;
   std::optional<client::Client> agent;  // if it can run the checks
-  bool has_older_agent = false;
-  doctor::NetworkSetup network;  // for checks in this process
-  std::filesystem::path folder;  // whose disk is checked without an agent
+  doctor::NetworkSetup network;         // for checks in this process
+  std::filesystem::path folder;         // whose disk is checked without an agent
 
   // Runs a check of doctor/agent_checks.h.
   Result<doctor::CheckResult> ask(p2p::agent::DoctorRequest request) const;

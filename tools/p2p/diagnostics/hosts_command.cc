@@ -21,7 +21,7 @@ std::vector<std::string> host_row(const agent::ListedAgent& host) {
   return {text(host.name),
           text(host.address),
           text(host.zone),
-          host.version.empty() ? "0.2" : host.version,
+          text(host.version),
           text(host.state),
           ago_text(static_cast<std::int64_t>(host.last_seen_seconds)),
           host.free_bytes ? format_bytes(*host.free_bytes) : "-",

@@ -58,10 +58,6 @@ bool may_succeed_without_key(const Result<agent::QueryResult>& result) {
 Result<agent::QueryResult> query_through(const client::Client& agent, const QueryOptions& options,
                                          const agent::ClusterQuery& request) {
   auto result = client::run_query(agent, request);
-  if (!result && result.error().cause == Cause::kUnsupported) {
-    net::log_info("running without the agent: it is too old for this query");
-    return query_directly(options, request);
-  }
   if (!may_succeed_without_key(result)) return result;
   auto direct = query_directly(options, request);
   if (!direct && direct.error().code == ErrorCode::kInterrupted) return direct;

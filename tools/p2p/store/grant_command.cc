@@ -61,12 +61,8 @@ Result<std::optional<client::Client>> agent_for_revocations(const GrantOptions& 
 
 // Nothing if there is nobody to ask. With `renewed`, it fails unless that grant may be renewed.
 Result<std::optional<std::vector<std::string>>> revoked_ids(
-    const GrantOptions& options, std::optional<client::Client> agent,
+    const GrantOptions& options, const std::optional<client::Client>& agent,
     const std::optional<agent::GrantId>& renewed) {
-  if (agent && !client::check_op(*agent, agent::RevocationsRequest::kOp)) {
-    net::log_info("running without the agent: it is too old to list revoked grants");
-    agent.reset();
-  }
   if (!agent && !options.can_ask_cluster()) return std::optional<std::vector<std::string>>();
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return client::read_revocations(callee, renewed, std::move(handlers));
@@ -111,8 +107,7 @@ Status check_not_revoked_in_cluster(const agent::GrantId& id, const GrantOptions
   const auto agent = found ? *found : std::nullopt;
   const auto revoked = revoked_ids(options, agent, id);
   if (!revoked) {
-    const bool asked_agent = agent && client::check_op(*agent, agent::RevocationsRequest::kOp);
-    if (names_cluster_for_grant() || !is_inconclusive(revoked.error(), options, asked_agent))
+    if (names_cluster_for_grant() || !is_inconclusive(revoked.error(), options, agent.has_value()))
       return revoked.error();
     net::log_warn("renewing grant ", id.hex(), " offline: ", revoked.error().message,
                   "; pass --tracker or --join to fail instead");
@@ -148,7 +143,7 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
                          "; pass --cluster-key FILE");
     P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
     P2P_ASSIGN(grant, client::request_grant(agent, link, expiry));
-    if (const auto ids = agent.status().key_hints(); !ids.empty()) key_id = ids.front();
+    if (const auto ids = agent.status().key_hints; !ids.empty()) key_id = ids.front();
   }
   record_grant(agent::id_of_grant(*grant.secret), link.content, key_id);
   return grant;
@@ -168,13 +163,11 @@ Result<int> revoke_grant(const GrantOptions& options) {
   }
   P2P_ASSIGN(auto agent, agent_for_revocations(options));
   if (!agent && !options.can_ask_cluster()) {
-    // Version 0.3 revoked through the agent, whatever the command's key.
     P2P_ASSIGN(agent, require_grant_agent(options));
     net::log_warn(
         "the agent has another cluster key, so this revokes the grant in the agent's cluster; for "
         "the cluster of your key, pass --tracker or --join");
   }
-  if (agent) P2P_TRY(client::check_op(*agent, agent::RevokeRequest::kOp));
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return client::start_revocation(callee, *id, link, std::move(handlers));
   };
@@ -182,8 +175,7 @@ Result<int> revoke_grant(const GrantOptions& options) {
   record_revocation(*id);
   if (id->is_shared())
     net::log_warn(
-        "this grant was made without --for, so all such grants of its content are revoked. Agents "
-        "of version 0.2 still accept them");
+        "this grant was made without --for, so all such grants of its content are revoked");
   options.json ? print_json({{"grant_id", id->hex()}, {"revoked", true}})
                : print("revoked grant " + id->hex() + "\n");
   return kOk;
@@ -194,7 +186,7 @@ Result<int> list_grants(const GrantOptions& options) {
     return usage_error("--list takes no CONTENT, and cannot be used with --revoke");
   P2P_ASSIGN(GrantHistory grants, read_grant_history());
   P2P_ASSIGN(const auto agent, agent_for_revocations(options));
-  std::vector<std::string> keys = agent ? agent->status().key_hints() : std::vector<std::string>();
+  std::vector<std::string> keys = agent ? agent->status().key_hints : std::vector<std::string>();
   if (!agent) {
     P2P_ASSIGN(const Keyring own, read_cluster_keys(options.cluster_key));
     for (std::size_t i = 0; i < own.size(); ++i) keys.push_back(hint_text(own.hint(i)));

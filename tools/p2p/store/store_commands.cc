@@ -48,16 +48,11 @@ std::string shown_state(const engine::ListedContent& content) {
   if (content.activity == "checking") return content.activity;
   // Of a fetch that ended the state says enough.
   if (content.problem.empty() || content.problem_kind == "not-fetched") return content.state;
-  // Agents of older versions do not say of which kind a problem is.
-  return content.problem_kind.empty() ? "damaged" : content.problem_kind;
+  return content.problem_kind;
 }
 
-// Agents of version 0.2 do not report owners.
 std::string kept_text(const engine::ListedContent& content) {
   std::vector<std::string> reasons;
-  if (content.owners.empty() && content.pinned) reasons.emplace_back("pinned");
-  if (content.owners.empty() && content.replica) reasons.emplace_back("replica");
-  if (content.owners.empty() && !content.source.empty()) reasons = {"at " + content.source};
   for (const std::string& owner : content.owners) {
     using enum engine::OwnerKind;
     const engine::OwnerKind kind = engine::kind_of_owner(owner);
@@ -105,7 +100,7 @@ Result<int> list_contents(const StoreFlags& options) {
   std::vector<images::StoredImage> images;
   if (isatty(STDOUT_FILENO) != 0) P2P_SET(images, images::stored_images(agent));
   print_contents(with_image_rows(contents, images));
-  if (!agent.status().key_hints().empty()) print_open_contents(contents);
+  if (!agent.status().key_hints.empty()) print_open_contents(contents);
   return kOk;
 }
 
@@ -139,7 +134,7 @@ void print_status(const agent::AgentStatus& status, const agent::StatusDetails& 
     print("limits     " + limits_text(details.rate_limits) + "\n");
   for (const HostPort& address : details.addresses)
     print("address    " + address.to_string() + "\n");
-  if (const auto keys = status.key_hints(); !keys.empty())
+  if (const auto keys = status.key_hints; !keys.empty())
     print("keys       ", absl::StrJoin(keys, " "), "\n");
   if (!status.key_file_problem.empty())
     print("key file   unusable, keeping the previous keys: ",

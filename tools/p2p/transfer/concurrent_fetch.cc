@@ -114,7 +114,7 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
     if (!std::exchange(placed, std::nullopt)->has_same_selection) break;
   }
   if (placement.updates) return must_write;
-  // The holder may have been killed after its last write, or be of version 0.4.0.
+  // The holder may have been killed after its last write.
   const auto compared = compare_result(job, options);
   return compared || compared.error().code == ErrorCode::kInterrupted ? compared : must_write;
 }

@@ -135,9 +135,8 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
 Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
                       engine::SeedRequest& request) {
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
-  const bool is_pinned_by_caller = options.is_release && client::knows_owners(agent);
   request.is_transient =
-      stays_in_foreground(options) || options.wants_copies() || is_pinned_by_caller;
+      stays_in_foreground(options) || options.wants_copies() || options.is_release;
   // Other inodes may hold the same files, as in a container, so this needs a way to go on.
   if (options.is_release || (joined_folder() && !demands_agent(options.agent)))
     request.identity = engine::identity_of(request.paths);
@@ -246,7 +245,7 @@ void warn_of_bypass(const std::string& reason) {
   net::log_warn("running without the agent, and without its cluster key and trackers: " + reason);
 }
 
-// Released versions seed several paths in the foreground, with the same link each time, and
+// Several paths are seeded in the foreground, with the same link each time, and
 // scripts rely on both. An agent without a cluster key would make a new secret for each run.
 Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options) {
   const std::optional<client::Client> none;
@@ -260,7 +259,7 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options)
   const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
   P2P_ASSIGN(auto agent,
              choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
-  if (!agent || !stays_in_foreground(options) || !agent->status().key_hints().empty()) return agent;
+  if (!agent || !stays_in_foreground(options) || !agent->status().key_hints.empty()) return agent;
   warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
   return none;
 }
