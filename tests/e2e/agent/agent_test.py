@@ -1,6 +1,7 @@
 """The agent of a host: its store, its commands, and what becomes of it when it dies."""
 
 import http.client
+import contextlib
 import json
 import os
 import shutil
@@ -752,20 +753,26 @@ class Commands(Agents):
                 pass
         self.assertEqual(self.ask("host", "status").wait(), OK)
 
-    def test_an_agent_of_another_version_is_understood_as_far_as_it_goes(self):
-        answer = {"event": "done", "pid": 1, "store": "/s", "stored_bytes": 0, "max_bytes": 0, "contents": 0,
-                  "complete": 0, "fetching": 0, "addresses": ["10.0.0.1:2"], "stopping": False}
-        for answered, code in ((answer, OK), ({"event": "done"}, MALFORMED)):
+    def test_an_agent_of_a_later_version_is_understood_as_far_as_it_goes(self):
+        def with_a_new_key(request):
+            with socket.socket(socket.AF_UNIX) as agent, agent.makefile("rb") as lines:
+                agent.connect(str(self.folder / "host.sock"))
+                agent.sendall(request)
+                return json.loads(lines.readline()) | {"key_of_a_later_version": 1}
+
+        self.agent("host")
+        for respond, code in ((with_a_new_key, OK), (lambda _: {"event": "done"}, MALFORMED)):
             with socket.socket(socket.AF_UNIX) as server:
                 (self.folder / "other.sock").unlink(missing_ok=True)
                 server.bind(str(self.folder / "other.sock"))
                 server.listen()
-                server.settimeout(DEADLINE)
+                server.settimeout(0.05)
                 status = self.start("status", "--agent", "other.sock")
-                client, _ = server.accept()
-                with client:
-                    client.sendall(json.dumps(answered).encode() + b"\n")
-                    self.assertEqual(status.wait(), code, status.error_text())
+                while status.process.poll() is None:
+                    with contextlib.suppress(TimeoutError), server.accept()[0] as client, client.makefile("rb") as lines:
+                        if request := lines.readline():
+                            client.sendall(json.dumps(respond(request)).encode() + b"\n")
+            self.assertEqual(status.wait(), code, status.error_text())
             self.assertEqual("same version" in status.error_text(), code == MALFORMED)
 
     def test_a_second_agent_on_the_same_store_or_socket_is_refused(self):

@@ -82,15 +82,14 @@ class Grants(Hosts):
             self.assert_refused(self.pod.start(*command), (USAGE, "grant port"))
         for op in ("list", "find", "link", "grant", "gc", "seed", "supply"):
             self.assertEqual([event["event"] for event in self.request(op=op, id="other.bin", link=other)], ["error"])
-        self.assertEqual(set(self.request(op="status")[0]), {"event", "instance", "understands"})
+        self.assertEqual(set(self.request(op="status", version="99.0.0")[0]), {"event", "instance", "understands"})
 
         with socket.create_server(("127.0.0.1", 0)) as bait:
             address = f"127.0.0.1:{bait.getsockname()[1]}"
-            events = self.request(op="fetch", link=grant.replace("#", f"/t={address}/s={address}#"), trackers=[address], pin=True)
+            self.pod.run("fetch", grant.replace("#", f"/t={address}/s={address}#"), "-o", "got")
             bait.setblocking(False)
             self.assertRaises(BlockingIOError, bait.accept)
-        self.assertEqual(events[-1]["event"], "ready")
-        self.assertNotIn(str(self.node.store), json.dumps(events))
+        self.assertIn("needs encryption", self.request(op="fetch", link=grant, pin=True)[-1]["message"])
         self.assertFalse(self.node.listed()["model"]["pinned"])
 
     def test_the_pod_verifies_manifest_and_data(self):
@@ -137,7 +136,8 @@ class Grants(Hosts):
         for name, grant in (("one", shared), ("two", individual)):
             self.assert_fetched(self.pod.start("fetch", grant, "-o", name), self.model, self.folder / name)
         proxy.change = lambda data, down: data.replace(b'"encrypt"', b'"unknown"')
-        self.assert_refused(self.pod.start("fetch", individual, "-o", "three"), (USAGE, "older version"))
+        for grant in (shared, individual):
+            self.assert_refused(self.pod.start("fetch", grant, "-o", "three"), (USAGE, "before 0.8.0"))
         for secret in (shared[-20:].encode(), individual[-20:].encode(), b"deep/c.bin", (self.model / "b.bin").read_bytes()[1000:1016]):
             self.assertFalse(secret in proxy.recorded)
 
@@ -311,7 +311,7 @@ class Grants(Hosts):
         self.assert_refused(self.pod.start("fetch", revoked, "-o", "got"), (REFUSED, "is revoked"))
         self.pod.run("fetch", valid, "-o", "got")
 
-    def test_legacy_grants_and_clients_can_be_turned_off(self):
+    def test_legacy_grants_can_be_turned_off(self):
         link = self.serve_link(self.model)[1]
         self.start_node("--no-legacy-grants")
         self.assert_refused(self.pod.start("fetch", self.grant(link), "-o", "got"), (REFUSED, "--for"))

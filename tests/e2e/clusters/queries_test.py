@@ -120,7 +120,7 @@ class Protocol(WithAgent):
     def test_a_command_of_another_version_gets_the_full_status(self):
         self.start_gossip()
         for more in ({}, {"brief": "another version's tag"}):
-            status = self.first_event(op="status", **more)
+            status = self.first_event(op="status", version="99.0.0", **more)
             self.assertLessEqual({"understands", "contents", "addresses", "rate_limits"}, set(status))
             self.assertNotIn("brief", status)
 

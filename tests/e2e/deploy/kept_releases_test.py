@@ -75,6 +75,9 @@ class LinkedFile(Kept):
         wait_release(self.follower, 2)
         return first
 
+    def order_first_again(self):
+        self.order("--rollback", 1)
+
     def assert_returns(self, first, change):
         (first / "own").touch()
         self.assertNotRegex(said := change(), "(?i)fetch(ed|ing)|corrupt|modified|putting back")
@@ -93,7 +96,7 @@ class LinkedFile(Kept):
         def roll_back():
             self.follower.stop()
             self.follower = self.web.follow(self.name, self.app, *self.hook)
-            self.order("--rollback", 1)
+            self.order_first_again()
             wait_release(self.follower, 3)
             return self.follower.error_text()
 
@@ -136,6 +139,9 @@ class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
             process.stop()
         self.tracker(listen=self.tracker_flags[1])
         return first
+
+    def order_first_again(self):
+        self.serve_name(self.build(1))  # --rollback needs a seeder, and the released one has ended
 
 
 class LinkedFileOf9568d6f(LinkedFileOfLastRelease):

@@ -77,9 +77,9 @@ class Man(EndToEnd):
         page = self.plain("publish")
         titles = [line[:-1] for line in self.run_p2p("publish", "--help-all").out if line and re.fullmatch(r"\S.*:", line)]
         self.assertEqual(["Arguments", *re.findall(r"^\.SS (.*)", page["OPTIONS"], re.M), "Global flags", "Example"], titles)
-        self.assertIn("Its old name --well-for works too.", page["OPTIONS"])
-        for variable in ("P2P_PUBLISH_BAKE_TIME", "P2P_WELL_FOR"):
-            self.assertIn(f"{variable}\nSets --bake-time.", page["ENVIRONMENT"])
+        self.assertIn("Its old name --patience works too.", page["OPTIONS"])
+        self.assertNotIn("--well-for", page["OPTIONS"])
+        self.assertIn("P2P_BAKE_TIME\nSets --bake-time.", page["ENVIRONMENT"])
         self.assertIn(".SS Services\n.TP\np2p-agent(1)", self.plain()["COMMANDS"])
 
     def test_the_exit_codes_are_those_of_the_docs(self):

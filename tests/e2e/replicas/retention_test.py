@@ -666,7 +666,7 @@ class Upgraded724bd89(Deployments, Versions, Fleet):
         with self.by(OLD):
             super().setUp()
             del self.host
-            self.runner, self.target = self.plain_agent(), self.host()
+            self.runner, self.target = self.host().start_agent(*self.network_flags), self.host()
 
     def upgrade(self, *others):
         hosts = [host for host in (self.runner, self.target, *others) if host.agent]

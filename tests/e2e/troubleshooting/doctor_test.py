@@ -428,14 +428,16 @@ class Firewall(Doctor):
 
 
 class BesideLastRelease(Doctor, WithLastRelease):
-    def test_its_tracker_and_its_agent_raise_no_alarm(self):
+    def test_its_tracker_and_its_agents_raise_no_alarm(self):
         with self.by(OLD):
-            self.start_cluster()
-            self.host.start_agent(*self.tracker_flags)
-        self.host.run("seed", self.random_file("model.bin", CHUNK))
-        report = self.doctor(self.host.listed()["model.bin"]["id"])
+            self.start_cluster(key=True)
+            for host in (self.publisher, self.host):
+                host.start_agent(*self.network_flags)
+        link = self.publisher.run("seed", self.random_file("model.bin", CHUNK)).first_line()
+        wait_until(lambda: "complete" in str(self.host.run("lookup", link).out), "the seeder is announced")
+        report = self.doctor(link)
         self.assert_alarms(report)
-        self.assertEqual(report.of("tracker") + report.of("inbound") + report.of("peers"), [("ok", "")] * 3)
+        self.assertEqual([report.of(check) for check in ("tracker", "peers")], [[("ok", "")]] * 2)
 
 
 if __name__ == "__main__":
