@@ -170,7 +170,9 @@ add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Opt
 add_e2e_classes(transfer/real_sizes SystemCalls Connections LargeManifest)
 add_e2e_classes(troubleshooting/doctor Healthy Broken Sources Bottlenecks Firewall BesideLastRelease)
 add_e2e_classes(upgrade/released Peers Agents Names)
-add_e2e_classes(upgrade/stored Stored Stored95243c0+)
+add_e2e_classes(upgrade/stored Stored1cb07e5+ NewStore)
+add_e2e_classes(upgrade/stored_hosts Host1cb07e5+)
+add_e2e_classes(upgrade/downgrade Files1cb07e5+ Host1cb07e5+ Written)
 
 add_library(slow_disk MODULE support/slow_disk.cc)
 add_library(cluster_disk MODULE support/cluster_disk.cc)

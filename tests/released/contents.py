@@ -1,6 +1,8 @@
 """The contents that the archives here are of: made anew wherever they are needed, always the same."""
 
+import hashlib
 import os
+import pathlib
 
 from tests.kit.object_stores import S3
 
@@ -15,8 +17,27 @@ HUB = "http://hub.test"
 IMAGES = "r.test/app:v1", "r.test/app:stable"
 # From db85a9e on. A saved listing belongs to its endpoint's URL, so that mock is reached as a proxy too.
 S3_ENDPOINT, PREFIX = "http://s3.test", "s3://bucket/set/"
-# Two versions of a folder. The second keeps one file, changes one, drops one, and adds one.
+# From 3e1a047 on. Two versions of a folder. The second keeps one file, changes one, drops one, and adds one.
 DATASETS = "dataset-1", "dataset-2"
+
+# The archives in hosts/ were written in this folder, which the pins in their stores name.
+HOST_ROOT = "/srv"
+# They have the first two or three builds of an application. The last is left for the tests to deploy.
+BUILDS = "build-1", "build-2", "build-3", "build-4"
+# Two versions of a folder, for an update that was interrupted after the file b-changed.
+OLD_DATA, NEW_DATA = "old-data", "data"
+# The source of an interrupted `cp`. Its id depends on its times.
+MODEL, MODEL_TIME = "model", 1_000_000_000
+# Hooks. They run in the folder that holds the deployments, except for MIGRATE, which runs in the release.
+RESTART = "cat {0}/current/version >>{0}/restarts"
+LINK_SETTINGS = "ln -sf ../../../settings {0}/current/config/.env && " + RESTART
+MIGRATE = "cat version >>db/migrations && cp version compiled"
+SHARED = "--shared", "log", "--shared", "config/.env", "--shared", "db/"
+# Stands in for ssh, and finds p2p in a folder of the PATH.
+RSH = """#!/bin/sh
+shift
+exec "$@"
+"""
 
 
 def text(size):
@@ -63,3 +84,21 @@ def make(folder):
         for file, label in labels.items():
             (folder / name / file).parent.mkdir(parents=True, exist_ok=True)
             (folder / name / file).write_bytes(pages(label, 600_000))
+
+
+def make_for_hosts(folder: pathlib.Path) -> None:
+    """The contents of the archives in hosts/."""
+    files = {f"{build}/{name}": data for number, build in enumerate(BUILDS, start=1) for name, data in {
+        "version": b"%d\n" % number, "server": pages(build, 70_000), "config/.env": b"published", "log/README": b"logs"}.items()}
+    for name, changed, own in ((OLD_DATA, pages("old", 100_000), "dropped"), (NEW_DATA, pages("new", 600_000), "deep/added")):
+        files |= {f"{name}/a-kept": pages("kept", 200_000), f"{name}/b-changed": changed, f"{name}/{own}": pages(own, 100_000)}
+
+    # Each compressed frame has the noise once, so a slow link takes its time. An archive has it once in all.
+    noise = hashlib.shake_128(b"noise").digest(4088)
+    files |= {f"{MODEL}/weights": b"".join(b"%08d" % number + noise for number in range(1024)), f"{MODEL}/config": b"{}"}
+
+    for name, data in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(data)
+    for path in (folder / MODEL, *(folder / MODEL).rglob("*")):
+        os.utime(path, (MODEL_TIME, MODEL_TIME))

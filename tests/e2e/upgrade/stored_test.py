@@ -5,83 +5,44 @@ import os
 import re
 import shutil
 import subprocess
-import tarfile
 import unittest
 
-from tests.e2e.upgrade.released_test import NEW, Versions, for_each
-from tests.kit.checkout import ROOT
+from tests.e2e.upgrade.archives import Archive, files_with_key
 from tests.kit.harness import BINARY, OK, REFUSED
-from tests.kit.hosts import Host, digest, http_get, needs_fuse, wait_release
+from tests.kit.hosts import Host, Hosts, digest, http_get, needs_fuse, wait_release
 from tests.kit.object_stores import Hub
 from tests.kit.ports import reserved_address
-from tests.kit.releases import COMMITS, for_releases
+from tests.kit.releases import for_releases
 from tests.kit.upstream import Upstream, sha256
 from tests.kit.waiting import wait_until
 from tests.released import contents
 
 
-def archive_of(commit):
-    return ROOT / f"tests/released/{commit}.tar.xz"
+class Stored1cb07e5(Archive):
+    """What every released version stored. Each later class adds the formats of its release."""
 
+    commit = "1cb07e5"
 
-def archives():
-    """What released versions stored."""
-    return [(archive_of(commit),) for commit in COMMITS]
-
-
-class Archive(Versions):
-    """Unpacks an archive of tests/released. Needs no released binary."""
-
-    @classmethod
-    def setUpClass(cls):
-        cls.binaries = {NEW: BINARY}
-
-    def unpack(self, archive):
-        with tarfile.open(archive) as file:
-            file.extractall(self.folder)
-        self.sources = self.folder / "sources"
-        self.sources.mkdir()
-        contents.make(self.sources)
-        self.links = dict(line.split() for line in (self.folder / "links").read_text().splitlines())
-
-    def seed_again(self, name):
-        """A seeder of the content under its first secret. It lies elsewhere than it did then."""
-        _, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent", *self.tracker_flags)
-        self.assertEqual(re.sub("/[st]=[^#]*", "", link), re.sub("/s=[^#]*", "", self.links[name]))
-        return link
-
-
-class Stored(Archive):
-    """What every released version stored."""
-
-    @for_each(archives)
-    def test_a_store_is_opened_whole_and_its_fetch_goes_on(self, archive):
-        self.unpack(archive)
-        self.start_cluster()
-        self.agent(*self.tracker_flags)
-        stored = self.wait_stored(lambda stored: all(
-            stored[name]["state"] == "complete" for name in (contents.SMALL, contents.PINNED)))
+    def test_a_store_is_opened_whole_and_its_fetch_goes_on(self):
+        stored = self.open_store("store", *self.tracker_flags, complete=2)
         self.assertEqual({name: one["pinned"] for name, one in stored.items()},
                          {contents.SMALL: False, contents.PINNED: True, contents.UNFINISHED: False})
         for name in (contents.SMALL, contents.PINNED):
-            self.asked("fetch", self.links[name], "-o", f"got-{name}")
+            self.host.run("fetch", self.links[name], "-o", f"got-{name}")
             self.assert_same(self.sources / name, self.folder / f"got-{name}")
-        before = self.wait_stored(lambda stored: stored[contents.UNFINISHED]["bytes_verified"] > 0)
-        self.assertGreater(before[contents.UNFINISHED]["bytes_verified"], 300_000)
-        self.asked("fetch", self.seed_again(contents.UNFINISHED), "-o", "got")
-        self.assert_same(self.sources / contents.UNFINISHED, self.folder / "got")
 
-    @for_each(archives)
-    def test_an_unfinished_fetch_is_finished(self, archive):
-        self.unpack(archive)
+        before = wait_until(lambda: self.host.listed()[contents.UNFINISHED]["bytes_verified"], "the partial data is verified")
+        self.assertGreater(before, 300_000)
+        self.host.run("fetch", self.seed_again(contents.UNFINISHED), "-o", self.got)
+        self.assert_same(self.sources / contents.UNFINISHED, self.got)
+
+    def test_an_unfinished_fetch_is_finished(self):
         target = self.folder / contents.UNFINISHED
         fetcher = self.fetch(self.seed_again(contents.UNFINISHED), target, "--no-agent")
         self.assert_fetched(fetcher, self.sources / contents.UNFINISHED, target)
         self.assertGreater(fetcher.json_lines()[-1]["bytes_reused"], 300_000)
 
-    @for_each(archives)
-    def test_a_member_and_its_keys_are_as_they_were(self, archive):
-        self.unpack(archive)
+    def test_a_member_and_its_keys_are_as_they_were(self):
         for known in (self.folder / "state/p2p/members").glob("*.json"):
             before = json.loads(known.read_text())
             node = self.start("node", "--gossip", f"127.0.0.1:{known.stem}", "--cluster-key", "cluster.key")
@@ -94,17 +55,8 @@ class Stored(Archive):
 
 
 @for_releases(since="95243c0", before="6581126")
-class Stored95243c0(Archive):
+class Stored95243c0(Stored1cb07e5):
     """The formats that 95243c0 added. Since 724bd89, the mount cache is a store, and the follower keeps `.rollout` and `.records`."""
-
-    def setUp(self):
-        super().setUp()
-        self.unpack(archive_of(self.commit))
-        self.start_cluster()
-
-    def link_without_peers(self, name):
-        """The stored link, with this test's empty tracker in place of its addresses."""
-        return re.sub("/[st]=[^#]*", f"/t={self.tracker_flags[1]}", self.links[name])
 
     def test_blobs_are_served_without_reading_their_origins(self):
         file, layer = (self.serve_url(self.sources / name) for name in (contents.BY_DIGEST, contents.LAYER))
@@ -133,7 +85,7 @@ class Stored95243c0(Archive):
     def test_a_partial_mount_cache_serves_what_it_has_and_is_completed(self):
         source, mounted = self.sources / contents.UNFINISHED, self.at / contents.UNFINISHED
         cache = ("--cache", self.folder / "cache/p2p/mounts")
-        mount = self.host.mount(self.link_without_peers(contents.UNFINISHED), self.at, *cache, "--on-demand", "--patience", "1")
+        mount = self.host.mount(self.link_without_peers(contents.UNFINISHED), self.at, *cache, "--on-demand", "--stall-timeout", "1")
         with open(mounted, "rb", buffering=0) as file:
             self.assertEqual(file.read(contents.MOUNT_READ_BYTES), source.read_bytes()[:contents.MOUNT_READ_BYTES])
             with self.assertRaises(OSError):
@@ -149,13 +101,6 @@ class Stored95243c0(Archive):
         self.host.run("fetch", self.seed_again(contents.PINNED), "-o", part)
         self.assert_same(self.sources / contents.PINNED, part)
         self.assertEqual((part / "notes.txt").stat().st_ino, inode)
-
-    def publish(self, *arguments, key="publisher.key"):
-        self.publisher.env["XDG_STATE_HOME"] = str(self.folder / "publisher-state")
-        self.publisher.env["P2P_TEST_RECONNECT_TIME"] = "1"  # the tracker is new, and no follower has lost an earlier one
-        link = self.publisher.start("publish", "app", *arguments, "--key", key, *self.tracker_flags).first_line()
-        self.assertEqual(link, self.link_without_peers("app"))
-        return link
 
     def test_a_publishers_keys_and_releases_are_kept(self):
         link = self.publish("--confirm")
@@ -174,7 +119,7 @@ class Stored95243c0(Archive):
         wait_release(late, 2)
         self.assert_same(self.sources / contents.RELEASES[1], (self.got / "current").resolve())
         late.stop()
-        self.publish("--back")
+        self.publish("--rollback")
         wait_release(follower, 3)
         self.assert_same(self.sources / contents.RELEASES[0], (into / "current").resolve())
 
@@ -194,9 +139,7 @@ class Stored6581126(Stored95243c0):
     def start_stored_agent(self, *flags):
         """Its tracker knows nothing, so all comes from the store."""
         self.start_keyed_tracker()
-        self.host.store = self.folder / "cluster-store"
-        self.host.start_agent(*self.network_flags, "--replica-space", "1MiB", *flags)
-        wait_until(lambda: [entry["state"] for entry in self.host.listed().values()] == ["complete"] * 2, "both contents are complete")
+        self.open_store("cluster-store", *self.network_flags, "--replica-space", "1MiB", *flags, complete=2)
 
     def test_a_tracker_alone_knows_its_requests_and_names(self):
         self.start_keyed_tracker(self.folder / "tracker-state")
@@ -204,6 +147,9 @@ class Stored6581126(Stored95243c0):
         self.assertIn((contents.SMALL, 1, "operator"), [(each["name"], each["wanted"], each["owner"]) for each in requests])
         releases = self.host.run("releases", self.link_without_peers("shop"), "--json", *self.key_flags).json_lines()
         self.assertEqual([(each["number"], each["state"]) for each in releases], [(1, "promoted")])
+
+    def test_a_drained_store_loses_the_cluster_key(self):
+        self.assert_start_removes_key("cluster-store", "--replica-space", "1MiB", complete=2)
 
     def test_a_drained_agent_keeps_its_replica(self):
         self.start_stored_agent()
@@ -241,9 +187,7 @@ class Storede5ca2ea(Stored6581126):
         self.addCleanup(proxy.close)
         proxy.respond = lambda request: request.reply(503)
         self.host.env |= {"HF_ENDPOINT": contents.HUB, "http_proxy": proxy.url}
-        self.host.store = self.folder / "hub-store"
-        self.host.start_agent()
-        wait_until(lambda: [entry["state"] for entry in self.host.listed().values()] == ["complete"], "the model is complete")
+        self.open_store("hub-store", complete=1)
         self.assertIn("stored list", self.host.run("fetch", self.links["model"], "-o", self.got).error_text())
         self.assert_files(self.sources / contents.RELEASES[0], self.got)
 
@@ -271,10 +215,9 @@ class Storede5ca2ea(Stored6581126):
 
 
 class Stored2c84110(Storede5ca2ea):
-    """It added suspects, the records of private images, and version 2 of the frames of `cp`."""
+    """It added suspects, and the records of private images."""
 
     commit = "2c84110"
-    frames_version = "2"
 
     def test_a_users_suspects_reach_the_agent(self):
         self.host.start_agent()
@@ -283,6 +226,9 @@ class Stored2c84110(Storede5ca2ea):
         self.host.run("seed", self.sources / contents.SMALL)
         wait_until((self.host.store / "suspects").exists, "the agent has saved the list")
         self.assertEqual((self.host.store / "suspects").read_bytes(), (self.folder / "suspects").read_bytes())
+
+    def test_a_store_of_layers_loses_the_cluster_key(self):
+        self.assert_start_removes_key("private-store", complete=1)
 
     def test_a_private_layer_is_served_in_an_outage(self):
         registry, mirror = Upstream(), reserved_address()
@@ -296,21 +242,11 @@ class Stored2c84110(Storede5ca2ea):
         layer = (self.sources / contents.LAYER).read_bytes()
         wait_until(lambda: http_get(mirror, f"/v2/app/blobs/sha256:{sha256(layer)}?ns=r.test") == (200, layer), "the layer is served")
 
-    def test_a_source_carries_out_the_job_of_cp(self):
-        output = self.folder / "responses"
-        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", self.frames_version, "60"], cwd=self.sources, env=self.env,
-                                                          stdin=subprocess.PIPE, stdout=file, bufsize=0) as source:
-            source.stdin.write((self.folder / "cp-frames").read_bytes())
-            wait_until(lambda: b'"op":"seeding"' in output.read_bytes(), "the source seeds")
-            self.host.run("fetch", re.search(rb'"link":"([^"]+)"', output.read_bytes())[1].decode(), "-o", self.got)
-        self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
-
 
 class Stored9568d6f(Stored2c84110):
-    """It added the pins of images, and version 3 of the frames of `cp`."""
+    """It added the pins of images."""
 
     commit = "9568d6f"
-    frames_version = "3"
 
     def test_each_image_keeps_its_own_pin(self):
         def pinned():
@@ -324,11 +260,10 @@ class Stored9568d6f(Stored2c84110):
         self.assertEqual(pinned(), 0)
 
 
-@for_releases(since="db85a9e")
 class Storeddb85a9e(Stored9568d6f):
-    """It added manifests of version 4, the listings of mounted buckets, and version 4 of the frames of `cp`."""
+    """It added manifests of version 4, and the listings of mounted buckets."""
 
-    frames_version = "4"
+    commit = "db85a9e"
 
     def test_a_folder_with_file_cuts_is_served_and_keeps_its_id(self):
         source = self.sources / contents.RELEASES[0]
@@ -354,6 +289,53 @@ class Storeddb85a9e(Stored9568d6f):
 
         self.assertEqual({path.name: path.read_bytes() for path in self.at.iterdir()}, {name: bucket.files[f"set/{name}"] for name in "ab"})
         self.assertEqual(mount.stop(), OK)
+
+
+@for_releases(since="3e1a047")
+class Stored3e1a047(Storeddb85a9e):
+    """It added the updated copy that an agent serves, and hash records by place."""
+
+    def test_the_chunks_of_an_updated_copy_stay_and_it_is_served_after_the_next_update(self):
+        """Unpacking gives the copy other inodes, so the agent must first return to its stored chunks."""
+        name, copy = contents.DATASETS[1], self.folder / "updated"
+        self.host.env["XDG_STATE_HOME"] = str(self.folder / "update-state")
+        self.assertEqual(self.open_store("update-store", *self.tracker_flags, complete=0)[name]["state"], "partial")
+        link = self.link_without_peers(name)
+        self.host.run("fetch", link, "--only", "deep/added", "-o", "added")
+        self.assert_files(self.sources / name, self.folder / "added", ["deep/added"])
+
+        self.host.run("fetch", link, "-o", copy, "--update")
+        self.assert_same(self.sources / name, copy)
+        Host(self, "peer").run("fetch", link, "-o", self.got)
+        self.assert_same(self.sources / name, self.got)
+
+    def test_a_source_carries_out_the_job_of_cp(self):
+        output = self.folder / "responses"
+        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", "5", "60"], cwd=self.sources, env=self.env,
+                                                          stdin=subprocess.PIPE, stdout=file, bufsize=0) as source:
+            source.stdin.write((self.folder / "cp-frames").read_bytes())
+            wait_until(lambda: b'"op":"seeding"' in output.read_bytes(), "the source seeds")
+            self.host.run("fetch", re.search(rb'"link":"([^"]+)"', output.read_bytes())[1].decode(), "-o", self.got)
+        self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
+
+
+class NewStore(Hosts):
+    """A backup of a store must not give access to the cluster."""
+
+    def test_no_kind_of_content_stores_the_cluster_key(self):
+        self.start_cluster(key=True)
+        host = Host(self, "host").start_agent(*self.network_flags, "--replica-space", "8MiB", "--min-free", "0")
+        host.run("seed", self.random_file("seeded", 1000))
+        host.run("fetch", self.serve_link(self.random_file("fetched", 1000))[1], "--store-only", "--pin")
+        host.run("fetch", self.serve_link(self.random_folder("part", 100_000))[1], "--only", "a.bin", "--store-only")
+        host.run("fetch", self.serve_url(self.random_file("url", 1000)).url, "--store-only")
+        host.run("keygen", "--publisher", "-o", "publisher.key")
+        host.run("publish", "app", self.random_file("published", 1000), "--key", "publisher.key")
+        self.publisher.run("seed", self.random_file("replica", 1000), "--copies", 1, *self.network_flags)
+        self.assertEqual(len(host.listed()), 6)
+
+        host.agent.stop()
+        self.assertEqual(files_with_key(host.store, self.folder / "cluster.key"), [])
 
 
 if __name__ == "__main__":

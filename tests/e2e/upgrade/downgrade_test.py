@@ -1,0 +1,169 @@
+"""Going back to the last release loses no data: it opens whole what this version has written, or has opened and migrated."""
+
+import unittest
+
+from tests.e2e.upgrade.archives import Archive, HostArchive
+from tests.kit.harness import OK
+from tests.kit.hosts import Host, wait_release
+from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.releases import LAST_RELEASE, for_releases
+from tests.kit.waiting import wait_until
+from tests.released import contents
+
+
+class Downgrade:
+    @classmethod
+    def setUpClass(cls):
+        try:
+            cls.last_release = str(released_binary(LAST_RELEASE))
+        except NoBinary as why:
+            raise unittest.SkipTest(str(why))
+
+    def downgrade(self):
+        """Stops the host's agent. Later processes are of the last release."""
+        if self.host.agent:
+            self.assertEqual(self.host.agent.stop(), OK)
+        self.binary = self.last_release
+
+    def assert_store_survives(self, name, *flags, complete):
+        """The last release lists the store as this version does, and gives all complete contents to a peer."""
+        def facts(listed):
+            return {name: [entry.get(key) for key in ("id", "state", "bytes", "pinned", "owners")] for name, entry in listed.items()}
+
+        before = facts(self.open_store(name, *self.network_flags, *flags, complete=complete))
+        links = {name: self.host.run("link", each[0]).first_line() for name, each in before.items() if each[1] == "complete"}
+        self.downgrade()
+        self.assertEqual(facts(self.open_store(name, *self.network_flags, *flags, complete=complete)), before)
+
+        peer = Host(self, "peer")
+        for name, link in links.items():
+            self.links[name] = link
+            peer.run("fetch", self.link_without_peers(name), "-o", peer.folder / name, *self.key_flags)
+            self.assert_same(self.sources / name, peer.folder / name)
+
+
+class Files1cb07e5(Downgrade, Archive):
+    commit = "1cb07e5"
+
+    def test_a_store_is_whole_and_its_fetch_goes_on(self):
+        self.assert_store_survives("store", complete=2)
+        self.assertGreater(wait_until(lambda: self.host.listed()[contents.UNFINISHED]["bytes_verified"], "the partial data is verified"), 300_000)
+        self.host.run("fetch", self.seed_again(contents.UNFINISHED), "-o", self.got)
+        self.assert_same(self.sources / contents.UNFINISHED, self.got)
+
+
+@for_releases(since="95243c0")
+class Files95243c0(Files1cb07e5):
+    def follow_and_serve(self, peer):
+        """Only the follower's folder has the signed record and the data."""
+        link = self.link_without_peers("app")
+        follower, late = self.host.follow(link, self.folder / "follower"), peer.follow(link, peer.folder / "app")
+        wait_release(late, 2)
+        self.assert_same(self.sources / contents.RELEASES[1], (peer.folder / "app/current").resolve())
+        late.stop()
+        return follower
+
+    def test_a_followers_folder_is_served_and_rolls_back_without_a_peer(self):
+        self.assertEqual(self.follow_and_serve(Host(self, "first")).stop(), OK)
+        self.downgrade()
+
+        self.start_cluster()
+        follower = self.follow_and_serve(Host(self, "second"))
+        self.publish("--rollback")
+        wait_release(follower, 3)
+        self.assert_same(self.sources / contents.RELEASES[0], (self.folder / "follower/current").resolve())
+        self.assertNotIn("corrupt", follower.error_text())
+
+
+class Host1cb07e5(Downgrade, HostArchive):
+    commit = "1cb07e5"
+
+    def test_a_store_with_a_cluster_key_is_whole(self):
+        self.use_stored_key()
+        self.assert_store_survives("scripted-store", complete=4)
+
+    def test_a_deployment_keeps_its_releases_and_pins(self):
+        self.open_store("scripted-store", *self.stored_key, complete=4)
+        self.deploy("scripted", "release", self.seed_build(4))
+        self.downgrade()
+
+        self.open_store("scripted-store", *self.stored_key, complete=5)
+        self.assert_kept("scripted", 2, 3, 4)
+        self.assertEqual(self.owners(), self.pins_of("scripted", 2, 3, 4))
+        for bad in (4, 3):
+            self.deploy("scripted", "rollback", self.id_of(bad))
+            self.assert_same(self.build(bad - 1), (self.folder / "scripted/current").resolve())
+
+
+@for_releases(since="95243c0")
+class Host95243c0(Host1cb07e5):
+    def test_a_follower_rolls_back_past_a_release_of_this_version(self):
+        def follow():
+            self.open_store("following-store", *self.tracker_flags, complete=len(list(self.folder.glob("following-store/contents/*"))))
+            return self.host.follow(self.link_without_peers("app"), self.folder / "following", "--then", contents.LINK_SETTINGS.format("following"))
+
+        def wait_restarts(*restarts):
+            pending = self.folder / "following/.then-pending"
+            wait_until(lambda: self.text_of("following/restarts").split() == list(restarts) and not pending.exists(), "the hook has run", follower)
+
+        follower = follow()
+        self.publish(self.build(3))
+        wait_restarts("1", "2", "3")
+        self.assertEqual(follower.stop(), OK)
+        self.downgrade()
+
+        follower = follow()
+        self.publish("--rollback")
+        wait_restarts("1", "2", "3", "2")
+        self.assert_same(self.build(2) / "server", self.folder / "following/current/server")
+        self.assertEqual(self.text_of("following/current/config/.env"), "production")
+        self.assertNotIn("corrupt", follower.error_text())
+
+
+class Written(Downgrade, HostArchive):
+    """Only this version has written these folders; the archive gives just the keys."""
+
+    commit = LAST_RELEASE
+
+    def test_a_store_with_a_cluster_key_is_whole(self):
+        self.use_stored_key()
+        self.host.store = self.folder / "new-store"
+        self.host.start_agent(*self.network_flags)
+        for number, flags in ((1, self.network_flags), (2, ())):
+            seeder, link = self.seed(self.build(number), "--no-agent", *flags)
+            self.host.run("fetch", link, "--store-only", *(("--pin",) if flags else ()))
+            seeder.stop()
+        self.host.run("seed", self.build(3))
+        self.host.agent.stop()
+        self.assert_store_survives("new-store", complete=3)
+
+    def test_a_deployment_keeps_its_shared_data_and_runs_no_migration_twice(self):
+        flags = (*contents.SHARED, "--before", contents.MIGRATE)
+        for number in (1, 2):
+            self.deploy("new", "release", self.seed_build(number), *flags)
+        (self.folder / "new/current/log/app.log").write_text("served")
+        self.downgrade()
+
+        self.assert_kept("new", 1, 2)
+        self.deploy("new", "release", self.id_of(1), *flags)
+        self.deploy("new", "release", self.seed_build(3), *flags)
+        self.assert_kept("new", 2, 1, 3)
+        self.assertEqual([self.text_of(f"new/current/{path}") for path in ("log/app.log", "db/migrations")], ["served", "1\n2\n3\n"])
+
+    def test_a_follower_rolls_back_without_a_peer(self):
+        for number in (1, 2):
+            _, link = self.serve_name(self.build(number))
+            wait_release(follower := self.host.follow(link, self.got), number)
+            self.assertEqual(follower.stop(), OK)
+            self.stop_seeder()
+        self.downgrade()
+
+        follower = self.host.follow(link, self.got)
+        self.publisher.run("publish", "app", "--rollback", "--key", "publisher.key", *self.tracker_flags)
+        wait_release(follower, 3)
+        self.assert_same(self.build(1), (self.got / "current").resolve())
+        self.assertNotIn("corrupt", follower.error_text())
+
+
+if __name__ == "__main__":
+    unittest.main()
