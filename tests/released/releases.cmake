@@ -2,8 +2,6 @@
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/releases.txt)
 file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/releases.txt P2P_RELEASES REGEX "^[0-9a-f]")
 list(TRANSFORM P2P_RELEASES REPLACE " .*" "")
-list(GET P2P_RELEASES 0 P2P_FIRST_RELEASE)
-list(GET P2P_RELEASES -1 P2P_LAST_RELEASE)
 
 # p2p_releases_since(VARIABLE COMMIT): that release and all later ones.
 function(p2p_releases_since variable commit)

@@ -1,7 +1,7 @@
 """The agent of a host: its store, its commands, and what becomes of it when it dies."""
 
-import http.client
 import contextlib
+import http.client
 import json
 import os
 import shutil
