@@ -25,6 +25,7 @@ void keep_most_used_releases(NameView& view) {
   for (const auto& [hosts, release] : by_hosts) view.releases.erase(release);
 }
 
+// An announce omits `rollout` if a full record and report leave no space for it.
 bool has_moved(const ShownFollower& from, const ShownFollower& to) {
   const bool has_changed_stage =
       from.rollout && to.rollout && from.rollout->stage != to.rollout->stage;
@@ -325,9 +326,9 @@ NameView NameTable::view_of(const SwarmId& id, const Name& name, Time now) {
     const bool was_baking = shown.rollout && shown.rollout->bake_left > 0;
     if (was_baking && (!name.board.is_connected(follower) || silence > kHostSilence))
       away.push_back(&shown);
-    if (was_starting && silence > kHostSilence && silence <= kReportLife) lost.push_back(&shown);
-    // Earlier versions do not renew their reports.
-    else if (name.board.is_connected(follower) && (!shown.rollout || silence <= kHostSilence))
+    if (was_starting && silence > kHostSilence && silence <= kReportLife)
+      lost.push_back(&shown);
+    else if (name.board.is_connected(follower) && silence <= kHostSilence)
       live.push_back(&shown);
     else
       continue;

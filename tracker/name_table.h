@@ -62,8 +62,7 @@ struct NameView {
   bool is_halted = false;              // some of these hosts, without evidence against the release
 };
 
-// A ReportsRequest after this id asks how long the owner has been running. An owner of version
-// 0.1.0 responds without an entry, as no id is higher.
+// A ReportsRequest after this id asks how long the owner has been running.
 PeerId uptime_cursor();
 std::optional<Duration> uptime_in(const Reports& response);
 

@@ -26,13 +26,10 @@ Findings judge_replica_limits(const agent::ClusterListing& listing) {
 
   for (const agent::ListedAgent& host : listing.hosts) {
     if (host.state != "up" || !is_near_limit(host.replicas, host.max_replicas)) continue;
-    const bool is_legacy = host.max_replicas == agent::kLegacyHostReplicas;
-    findings.push_back(
-        {"replicas", Level::kWarning, "near_limit", host.name,
-         absl::StrCat(host.name, " (", host.address, ") has ", host.replicas,
-                      " replicas, and its limit is ", host.max_replicas),
-         absl::StrCat(is_legacy ? "upgrade the agents, trackers and members to 0.7.0, or " : "",
-                      kWithdrawAdvice)});
+    findings.push_back({"replicas", Level::kWarning, "near_limit", host.name,
+                        absl::StrCat(host.name, " (", host.address, ") has ", host.replicas,
+                                     " replicas, and its limit is ", host.max_replicas),
+                        kWithdrawAdvice});
   }
   return findings;
 }

@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
-#include "release/earlier_versions.h"
 
 namespace p2p::doctor {
 namespace {

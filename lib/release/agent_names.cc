@@ -39,7 +39,7 @@ constexpr Duration kQueryStatusPoll = std::chrono::milliseconds(10);
 constexpr Duration kFollowStatusPoll = std::chrono::seconds(1);
 
 constexpr std::uint64_t kMaxPublishedBytes = 1 << 20;
-// By FleetView::Scope. An earlier agent would read all reports for a name that it does not know.
+// By FleetView::Scope. Line::only_status tells the first two apart.
 constexpr std::string_view kScopes[] = {"canaries", "canaries", "sample", "all"};
 
 std::string to_base64(ByteView bytes) { return absl::Base64Escape(std::string(text_of(bytes))); }
@@ -96,13 +96,12 @@ struct Heard {
 struct PollEnd : OwnersPoll {
   friend void json_fields(auto& f, PollEnd& r) {
     f("complete", r.is_complete);
-    f("rollout", r.status, Presence::kSparse);
+    f("rollout", r.status, Presence::kOptional);
     for (const auto& [key, time] :
          {std::pair("uptime_ms", &r.uptime), {"longest_uptime_ms", &r.longest_uptime}}) {
-      std::optional<std::int64_t> ms;
-      if (*time) ms = std::min<std::int64_t>(**time / std::chrono::milliseconds(1), UINT32_MAX);
-      f(key, ms, Presence::kSparse);
-      if (kReadsJson<decltype(f)> && ms) *time = std::chrono::milliseconds(*ms);
+      auto ms = std::min<std::int64_t>(*time / std::chrono::milliseconds(1), UINT32_MAX);
+      f(key, ms, Presence::kOptional);
+      if (kReadsJson<decltype(f)>) *time = std::chrono::milliseconds(ms);
     }
   }
 };
@@ -307,8 +306,6 @@ Result<SessionRequest> decode_request(const json& encoded) {
 }
 
 }  // namespace
-
-bool serves_names(const client::Client& agent) { return agent.knows(agent::NameRequest::kOp); }
 
 OpenSession sessions_through(client::Client agent) {
   return [agent = std::move(agent)](net::Loop& loop, SessionRequest request, SessionEvents events) {

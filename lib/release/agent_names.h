@@ -22,8 +22,6 @@ inline constexpr std::size_t kMaxPublishedNames = 32;
 // The file is in the store. Each line is a request of the op.
 inline constexpr const char* kPublishedNamesFile = "published";
 
-// False for an agent of an earlier version.
-bool serves_names(const client::Client& agent);
 // Sessions reconnect when the agent restarts, and send their record and report again.
 OpenSession sessions_through(client::Client agent);
 

@@ -17,7 +17,7 @@ struct Backend {
   bool uses_agent = false;  // if false, the agent is only told to unpin removed releases
   std::vector<HostPort> trackers = {};  // in addition to those of links
   net::BandwidthLimits limits = {};     // of each request
-  // Only with a rate limit: released versions ran such commands in their own process.
+  // Only with a rate limit: such a command may fall back to its own process.
   engine::Bypass bypass = engine::Bypass::kNever;
   bool has_cluster_key = false;  // for `own_engine`
 

@@ -70,11 +70,6 @@ bool has_part(const std::filesystem::path& release, const PartPatterns& part) {
          std::ranges::count(record->fetches, part, &PartRecord::Fetch::patterns) > 0;
 }
 
-// An agent before 0.3.0 has one pin for all owners.
-bool has_pin(const engine::ListedContent& content, const std::string& owner) {
-  return content.pins.contains(owner) || (content.pinned && content.pins.empty());
-}
-
 bool is_in_store(const std::vector<engine::ListedContent>& contents, const ContentId& id) {
   const auto listed = std::ranges::find(contents, id.hex(), &engine::ListedContent::id);
   return listed != contents.end() && listed->source.empty();
@@ -420,8 +415,7 @@ Status Deployment::fetch() {
       (request.timeout == Duration::zero() || request.timeout > kRestoreTimeout))
     request.timeout = kRestoreTimeout;
   request.older = older_versions(options_.older, std::move(latest));
-  // An agent of an earlier version finds older versions in its store, by their name.
-  if (job.agent && !client::AgentEngine::supports(*job.agent, request)) request.older = nullptr;
+  if (job.agent && job.agent->is_remote()) request.older = nullptr;  // a grant port takes none
 
   engine::Events events;
   events.on_progress = events_.on_progress;
@@ -515,7 +509,7 @@ Status Deployment::free_space(const Error& why, const std::function<void(bool)>&
     if (next == ids.end()) return undo_unpinning([done] { done(false); });
     const auto listed = std::ranges::find(contents, next->hex(), &engine::ListedContent::id);
     if (listed != contents.end() &&
-        (has_pin(*listed, owner()) || listed->pins.contains(engine::kLegacyOwner)) &&
+        (listed->pins.contains(owner()) || listed->pins.contains(engine::kLegacyOwner)) &&
         may_exist(folder_.path_of(*next)))
       ended_pins_.insert(*next);
     unpinned_.insert(*next);
@@ -626,8 +620,8 @@ void Deployment::log_skipped_before(const char* reason) const {
                 shell_quoted(options_.before));
 }
 
-// A follower has set the paths from its memory, together with the releases' numbers. A script for
-// version 0.6.0, which had no `before`, may pass its own.
+// A follower has set the paths from its memory, together with the releases' numbers. Without
+// `before`, a script may pass its own.
 std::map<std::string, std::string> Deployment::hook_environment() const {
   auto variables = options_.command_options.child.environment;
   const auto set = [&](const char* name, const std::string& path) {
@@ -715,7 +709,8 @@ void Deployment::restore_pins(const std::function<void()>& then) {
       if (!id || std::ranges::count(kept, *id) == 0 || unpinned_.contains(*id)) continue;
       const bool is_wanted = content.state == "complete" && content.source.empty() &&
                              (!options_.unpins_for_space || id == folder_.current());
-      if (content.pins.contains(engine::kLegacyOwner) || (is_wanted && !has_pin(content, owner())))
+      if (content.pins.contains(engine::kLegacyOwner) ||
+          (is_wanted && !content.pins.contains(owner())))
         lacking_pins_.insert(*id);
     }
     pin_next(then);
@@ -781,12 +776,7 @@ std::string Deployment::owner() const {
 
 void Deployment::set_pinned(const ContentId& id, bool pinned, const engine::OnChanged& done) {
   if (!agent_) return done(engine::Changed());
-  agent_->set_pinned(id.hex(), {pinned, owner()}, [this, id, done](const auto& changed) {
-    // An agent of version 0.3.0 leaves the pin without an owner in place.
-    if (!changed || std::ranges::count(changed->owners, engine::kLegacyOwner) == 0)
-      return done(changed);
-    agent_->set_pinned(id.hex(), {false, engine::kLegacyOwner}, done);
-  });
+  agent_->set_pinned(id.hex(), {pinned, owner()}, done);
 }
 
 void Deployment::list(std::vector<ContentId> ids,

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "release/earlier_versions.h"
 
 namespace p2p {
 namespace {
@@ -16,6 +15,18 @@ constexpr std::size_t kSureSample = kMaxListedCanaries;
 constexpr Duration kReportDelay = std::chrono::seconds(1);
 constexpr std::size_t kMaxNamesInText = 3;
 constexpr const char* kSilentText = "it has stopped responding";
+
+// False if an operator has promoted the release since the report.
+bool knows_attempt(const HostReport& report, const Release& release) {
+  return report.outcome.attempt == release.attempt();
+}
+
+// The time since a live host was first healthy on the release; none if it never was.
+std::optional<Duration> age_on(const Release& release, const FleetView::Host& host, Time now) {
+  const HostReport& report = host.report;
+  if (!is_about(report, release) || !report.was_healthy || report.age == 0) return std::nullopt;
+  return std::chrono::seconds(report.age - 1) + (now - host.heard);
+}
 
 HostReport with_reason(HostReport report, HostStanding standing) {
   if (standing >= HostStanding::kSilent)
@@ -32,10 +43,9 @@ bool is_at_risk(const HostReport& report, const Release& release, bool is_in_sta
 }
 
 // Returns false if the host is excused.
-bool count(StageTally& tally, const FleetView::Host& host, HostStanding standing,
-           const Release& release, Time now) {
+bool count(StageTally& tally, const HostReport& report, HostStanding standing,
+           const Release& release) {
   using enum HostStanding;
-  const HostReport& report = host.report;
   const bool is_canary_stage = tally.stages > 0;
   const bool is_excused = standing == kGone || standing == kFailed;
   if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
@@ -53,7 +63,7 @@ bool count(StageTally& tally, const FleetView::Host& host, HostStanding standing
   tally.evidence += standing == kEvidence;
   if (standing == kEvidence && tally.failure == nullptr) tally.failure = &report;
   if (standing != kHealthy) return true;
-  const std::uint32_t healthy = healthy_seconds(host, is_canary_stage, now);
+  const std::uint32_t healthy = report.healthy_seconds;
   tally.healthy_seconds = tally.running++ == 0 ? healthy : std::min(tally.healthy_seconds, healthy);
   tally.baked += is_canary_stage && healthy >= release.canary->bake_seconds;
   return true;
@@ -79,19 +89,24 @@ std::string names_text(const std::vector<HostReport>& hosts) {
   std::string text;
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamesInText); ++i)
     absl::StrAppend(&text, i == 0 ? "" : ", ", hosts[i].name,
-                    hosts[i].why.empty() ? "" : " (" + explained_why(hosts[i]) + ")");
+                    hosts[i].why.empty() ? "" : " (" + hosts[i].why + ")");
   if (hosts.size() > kMaxNamesInText)
     absl::StrAppend(&text, " and ", hosts.size() - kMaxNamesInText, " more");
   return text;
 }
 
-void OwnersPoll::merge(const tracker::RolloutStatus& of_owner) {
-  if (!status) status = of_owner;
-  if (status->serial != of_owner.serial) status->serial = 0;
-  status->followers = std::max(status->followers, of_owner.followers);
-  status->taken = std::max(status->taken, of_owner.taken);
-  status->ahead = std::max(status->ahead, of_owner.ahead);
-  status->is_settled |= of_owner.is_settled;
+void add_response(std::optional<OwnersPoll>& poll, Duration uptime,
+                  const tracker::RolloutStatus& of_owner) {
+  if (!poll) poll = OwnersPoll{.uptime = uptime, .status = of_owner};
+  poll->uptime = std::min(poll->uptime, uptime);
+  poll->longest_uptime = std::max(poll->longest_uptime, uptime);
+
+  tracker::RolloutStatus& status = poll->status;
+  if (status.serial != of_owner.serial) status.serial = 0;
+  status.followers = std::max(status.followers, of_owner.followers);
+  status.taken = std::max(status.taken, of_owner.taken);
+  status.ahead = std::max(status.ahead, of_owner.ahead);
+  status.is_settled |= of_owner.is_settled;
 }
 
 std::string StageTally::halt_text() const {
@@ -110,7 +125,7 @@ std::string StageTally::text() const {
   absl::StrAppend(&text, "running on ", running, " of ", hosts,
                   hosts == 1 ? " canary" : " canaries", ", failed on ", evidence);
   if (failure != nullptr)
-    absl::StrAppend(&text, ", including ", failure->name, ": ", explained_why(as_failed(*failure)));
+    absl::StrAppend(&text, ", including ", failure->name, ": ", as_failed(*failure).why);
   return text;
 }
 
@@ -125,7 +140,6 @@ void FleetView::add(const HostReport& report, Time now, const ReportLease& lease
   if (!lease) return;
   const Time sent = now - std::chrono::milliseconds(lease->age_ms);
   const auto known = hosts_.find(report.host);
-  if (!replace_other_version(hosts_, report)) return;
   if (known == hosts_.end()) {
     if (hosts_.size() < kMaxKnownHosts)
       hosts_.emplace(report.host, Host{report, sent, now, lease->is_connected, polls_});
@@ -136,7 +150,7 @@ void FleetView::add(const HostReport& report, Time now, const ReportLease& lease
   // The connection of an earlier run may still seem open.
   if (report.sequence.first > host.report.sequence.first) host.is_connected = false;
   if (report.sequence.first >= host.report.sequence.first) host.is_connected |= lease->is_connected;
-  if (!is_later(report, host.report)) return;
+  if (report.sequence <= host.report.sequence) return;
   if (report.state != host.report.state || report.since != host.report.since ||
       report.number != host.report.number)
     host.state_since = now;
@@ -151,8 +165,7 @@ void FleetView::end_poll(bool forgets) {
 }
 
 bool FleetView::is_live(const Host& host, Time now) const {
-  return host.is_connected && !host.report.has_stopped &&
-         (now - host.heard <= kHostSilence || !is_renewed(host.report));
+  return host.is_connected && !host.report.has_stopped && now - host.heard <= kHostSilence;
 }
 
 Duration FleetView::silence(const Host& host, Time now) const {
@@ -184,7 +197,7 @@ HostStanding FleetView::standing(const Host& host, const Release& release, Time 
   const bool is_witness = !report.is_newcomer && stage != kRolloutComplete;
   if (report.has_rejected && is_witness) return kEvidence;
   const bool is_in_stage = release.canary && report.is_canary && report.stage == stage;
-  if (is_alive && !(is_in_stage && now - host.heard > kHostSilence)) {
+  if (is_alive) {
     if (report.state != FollowerState::kFailed)
       return report.state == FollowerState::kCurrent ? kHealthy : kPending;
     const bool has_switched = report.has_rejected || report.runs == report.number;
@@ -245,14 +258,14 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   for (const auto& [id, host] : hosts_) {
     using enum HostStanding;
     const HostReport& report = host.report;
-    if (plan != nullptr && !is_canary_of(report, release)) continue;
+    if (plan != nullptr && !(report.is_canary && is_about(report, release))) continue;
     HostStanding its = standing(host, release, now);
     live += its < kSilent && !report.has_just_joined;
     still_failing += its == kFailed && report.runs == report.number && !report.has_just_joined;
     if (is_first && its == kFailed) its = kEvidence;
     is_uncompared &= its != kEvidence || report.was_healthy;
-    if (count(plan != nullptr && report.stage != known.stage ? earlier : tally, host, its, release,
-              now))
+    if (count(plan != nullptr && report.stage != known.stage ? earlier : tally, report, its,
+              release))
       ages[report.has_just_joined].push_back(its < kSilent ? age_on(release, host, now)
                                                            : std::nullopt);
     if (its != kEvidence && !has_switched(host, its, release)) continue;
@@ -388,7 +401,7 @@ std::optional<bool> FleetView::is_established(const ReleaseList& list, const Rel
     const Release* const runs = list.find(report.runs);
     const bool runs_it =
         is_about(report, *list.newest()) && runs != nullptr && runs->content == release.content;
-    const bool was_healthy = runs_it && (report.was_healthy || report.age > 0);
+    const bool was_healthy = runs_it && report.age > 0;
     healthy += was_healthy;
     hosts += was_healthy || (is_live(host, now) && !report.is_newcomer);
     failing += is_live(host, now) && report.state == FollowerState::kFailed;
@@ -396,20 +409,17 @@ std::optional<bool> FleetView::is_established(const ReleaseList& list, const Rel
   return hosts + failing > 0 ? std::optional(is_most(healthy, hosts)) : std::nullopt;
 }
 
-void FleetView::apply_progress(ReleaseList& list, Time now,
-                               std::optional<std::int64_t> unix_time) const {
+void FleetView::apply_progress(ReleaseList& list, Time now) const {
   const Release& release = *list.newest();
   StageOutcome known = outcome(release);
   const bool is_last_stage = release.canary && known.stage + 1 == release.canary->stages();
-  if (is_last_stage && (tally(list, now).has_passed ||
-                        (unix_time && has_passed_unreported(hosts_, release, *unix_time))))
-    known.stage = kFleetStage;
+  if (is_last_stage && tally(list, now).has_passed) known.stage = kFleetStage;
   list.apply(known);
 }
 
-ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time) const {
+ReleaseList FleetView::assess(ReleaseList list, Time now) const {
   if (list.newest() == nullptr) return list;
-  apply_progress(list, now, unix_time);
+  apply_progress(list, now);
   const StageTally hosts = tally(list, now);
   if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
 

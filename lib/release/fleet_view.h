@@ -25,16 +25,17 @@ using tracker::kReconnectTime;
 // OwnersPoll: the end of one round of reading the hosts' reports from the owners of a name.
 struct OwnersPoll {
   bool is_complete = false;  // every owner has responded
-  // The shortest among the owners that have responded. Unknown if one is of version 0.1.
-  std::optional<Duration> uptime = std::nullopt;
-  // None if the owners, or the agent in between, are older than version 0.3.
-  std::optional<tracker::RolloutStatus> status = std::nullopt;
-  std::optional<Duration> longest_uptime = uptime;
+  Duration uptime{};         // the shortest among the owners that have responded
+  tracker::RolloutStatus status = {};
+  Duration longest_uptime = uptime;
 
-  // Keeps the highest counts. The serial becomes 0 if the owners disagree on it.
-  void merge(const tracker::RolloutStatus& of_owner);
-  bool is_settled() const { return !status || status->is_settled; }
+  bool is_settled() const { return status.is_settled; }
 };
+
+// Adds one owner's response, and keeps the highest counts. The serial becomes 0 if the owners
+// disagree on it.
+void add_response(std::optional<OwnersPoll>& poll, Duration uptime,
+                  const tracker::RolloutStatus& of_owner);
 
 // Maximum number of reports that a follower reads from one owner; every waiting host polls them.
 inline constexpr std::size_t kMaxJudgedHosts = 80;
@@ -165,9 +166,9 @@ class FleetView {
   std::optional<bool> is_established(const ReleaseList& list, const Release& release,
                                      Time now) const;
   // Applies the progress that hosts report: a passed last canary stage, and lost orders.
-  void apply_progress(ReleaseList& list, Time now, std::optional<std::int64_t> unix_time) const;
+  void apply_progress(ReleaseList& list, Time now) const;
   // Also applies evidence, which is final only when a publisher has signed it. Takes any list.
-  ReleaseList assess(ReleaseList list, Time now, std::int64_t unix_time) const;
+  ReleaseList assess(ReleaseList list, Time now) const;
 
  private:
   // For a silent host. An owner that has lost its report would not have heard of a shutdown either.

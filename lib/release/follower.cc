@@ -1,7 +1,5 @@
 #include "release/follower.h"
 
-#include <sys/stat.h>
-
 #include <algorithm>
 #include <fstream>
 #include <utility>
@@ -14,6 +12,7 @@
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
+#include "release/earlier_versions.h"
 
 namespace p2p::release {
 namespace {
@@ -42,42 +41,36 @@ std::uint32_t machine_of(const ReleasesFolder& folder) {
       1u);
 }
 
-// Only version 0.1 leaves a record with neither a memory nor the records of its releases.
-std::optional<Duration> legacy_uptime(const ReleasesFolder& folder) {
-  struct stat link {};
-  std::error_code ignored;
-  if (std::filesystem::exists(folder.records(), ignored) ||
-      lstat((folder.path() / "current").c_str(), &link) != 0)
-    return std::nullopt;
-  const std::int64_t seconds =
-      std::clamp<std::int64_t>(unix_time() - link.st_mtime - 1, 0, INT32_MAX);
-  return std::chrono::seconds(folder.is_command_pending() ? 0 : seconds);
+HostId host_of(const FollowedFolder& folder) {
+  return {folder.host_key.id(), machine_of(folder.releases)};
 }
 
-// Followers before version 0.3 stored no installations. Without the previous one, the host would
-// count as new, and its failure as a canary would be ignored.
-std::optional<Installation> previous_in_folder(const ReleasesFolder& folder) {
-  const auto history = folder.previous();
-  if (!folder.current() || !history || history->empty()) return std::nullopt;
-  return Installation{history->back()};
+Result<std::optional<HostMemory>> load_memory(const std::filesystem::path& file) {
+  P2P_ASSIGN(const auto stored, read_replaceable_file(file, kMaxHostMemoryBytes));
+  if (!stored) return std::optional<HostMemory>();
+  const auto decoded = HostMemory::decode(bytes_of(*stored));
+  if (!decoded) net::log_warn(file.string() + " is corrupt, and is replaced");
+  return std::optional(decoded.value_or(HostMemory()));
 }
 
-HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config) {
-  const std::optional<std::string>& stored = folder.memory;
-  const auto decoded = HostMemory::decode(stored ? bytes_of(*stored) : ByteView());
-  if (stored && !decoded)
-    net::log_warn((folder.releases.path() / kMemoryFile).string() + " is corrupt, and is replaced");
-  HostMemory memory = decoded.value_or(HostMemory());
+Status write_memory(const ReleasesFolder& folder, const HostMemory& memory) {
+  return write_private_file(folder.path() / kMemoryFile, std::string(text_of(memory.encode())),
+                            Replace::kYes);
+}
+
+HostRollout make_rollout(FollowedFolder& folder, const FollowerConfig& config) {
+  // A full disk must not keep the host from a rollback.
+  if (const Status migrated = folder.migrate(config.zone); !migrated)
+    net::log_warn(migrated.error().message);
+
+  HostMemory memory = folder.memory.value_or(HostMemory());
   // An operator removes the record to let the folder follow another name, or another history.
   if (!folder.record.exists) memory = {.run = memory.run};
-  if (folder.record.verified && !memory.installed)
-    memory.previous = previous_in_folder(folder.releases);
   // The clock keeps the number rising even if the file was lost.
   memory.run = std::max(memory.run + 1, static_cast<std::uint64_t>(unix_time()));
-  RolloutConfig rollout{{folder.host_key.id(), machine_of(folder.releases)}, config.zone};
+  RolloutConfig rollout{host_of(folder), config.zone};
   if (!config.check.empty()) rollout.check_interval = config.check_interval;
   rollout.rolls_back = config.rolls_back;
-  if (folder.record.verified && !stored) rollout.legacy_uptime = legacy_uptime(folder.releases);
   return {std::move(rollout), std::move(memory), folder.releases.current()};
 }
 
@@ -141,10 +134,25 @@ Result<FollowedFolder> FollowedFolder::claim(const std::filesystem::path& path,
                         " already follows another name; use another folder, or remove ",
                         (folder / kRecordFile).string(), " to let it follow ", link.name);
   P2P_TRY(ReleasesFolder(folder).previous());
-  P2P_ASSIGN(auto memory, read_replaceable_file(folder / kMemoryFile, kMaxHostMemoryBytes));
+  P2P_ASSIGN(auto memory, load_memory(folder / kMemoryFile));
   P2P_ASSIGN(const Signer key, load_or_create_host_key(folder / kHostKeyFile));
   return FollowedFolder{ReleasesFolder(folder), link, key, *std::move(lock), std::move(record),
                         std::move(memory)};
+}
+
+Status FollowedFolder::migrate(const std::string& zone) {
+  const std::optional<ContentId> current = releases.current();
+  if (!record.verified || !current) return {};
+
+  FolderFacts facts{host_of(*this), zone, record.verified->releases, *current, {}, memory};
+  P2P_ASSIGN(const std::vector<ContentId> history, releases.previous());
+  if (!history.empty()) facts.previous = history.back();
+  // Later versions keep records of their releases. Their lost memory must not pass a canary stage.
+  if (!memory && may_exist(releases.records())) facts.memory.emplace();
+
+  const HostMemory migrated = migrated_memory(facts);
+  if (std::exchange(memory, migrated) == migrated) return {};
+  return write_memory(releases, migrated);
 }
 
 Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config)
@@ -407,9 +415,9 @@ void Follower::on_checked(const CommandResult& result) {
 }
 
 void Follower::act(const SaveMemory& action) {
-  thread_.post([file = folder_.releases.path() / kMemoryFile, bytes = action.memory.encode()] {
-    const Status saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
-    if (!saved) net::log_warn(saved.error().message);
+  thread_.post([folder = folder_.releases, memory = action.memory] {
+    if (const Status saved = write_memory(folder, memory); !saved)
+      net::log_warn(saved.error().message);
   });
 }
 

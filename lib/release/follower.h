@@ -30,12 +30,17 @@ struct FollowedFolder {
   // one of the follower's files is unreadable: without them it could install an older release.
   static Result<FollowedFolder> claim(const std::filesystem::path& path, const NameLink& link);
 
+  // Completes the memory of a folder from before version 0.3, by one atomic write of that file. It
+  // must come before any other write, since only the lack of files tells such a folder. After an
+  // error `memory` is complete all the same, and the next start migrates again.
+  Status migrate(const std::string& zone);
+
   ReleasesFolder releases;
   NameLink link;
   Signer host_key;
   Fd lock;
   StoredRecord record;
-  std::optional<std::string> memory;  // encoded
+  std::optional<HostMemory> memory;  // empty for a corrupt file, and none without one
 };
 
 // After a new order, a running --before gets this long to finish.

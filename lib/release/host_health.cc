@@ -38,8 +38,8 @@ void HostHealth::on_resumed(Time now) {
   if (healthy_since_) healthy_since_ = last_healthy_ = now;
 }
 
-void HostHealth::mark_healthy(Time now, Duration uptime) {
-  if (!healthy_since_) healthy_since_ = now - uptime;
+void HostHealth::mark_healthy(Time now) {
+  if (!healthy_since_) healthy_since_ = now;
   last_healthy_ = now;
   is_broken_ = false;
   newcomer_.reset();

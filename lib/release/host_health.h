@@ -47,7 +47,7 @@ class HostHealth {
   // ---- verdicts ----
 
   // `uptime` counts as healthy too, unless the healthy time is running already.
-  void mark_healthy(Time now, Duration uptime = {});
+  void mark_healthy(Time now);
   void mark_broken();
   // A host that is a newcomer already keeps its reason.
   void mark_newcomer(NewcomerReason reason) { newcomer_ = newcomer_.value_or(reason); }

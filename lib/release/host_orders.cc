@@ -12,6 +12,18 @@ Release unlisted_release(const Installation& own) {
   return {.number = own.number, .time = own.time, .content = own.content, .nonce = own.nonce};
 }
 
+// The order that a folder without a record of it was installed on, as by `p2p deploy`; null if none
+// is listed. The same bytes may have been published again, for canaries only. If another good
+// release lies between the two, the later is assumed, since a wrong guess must not downgrade the
+// host.
+const Release* guess_installed(const ReleaseList& list, const HostMemory& memory,
+                               const ContentId& current) {
+  const Release* const good = list.last_good();
+  const Release* const listed = list.find_content(current);
+  const bool is_good = good != nullptr && good->content == current;
+  return is_good && listed->number > memory.canary_number ? good : listed;
+}
+
 }  // namespace
 
 std::vector<ReleaseTag> HostOrders::adopt(RecordRank rank, const ReleaseList& releases) {

@@ -29,7 +29,7 @@ Digest signed_text(ByteView text) {
   return Hasher::derive("p2p 1 host report").update(text).finish();
 }
 
-// Versions before 0.3 know only whether the canary stage has passed, and name it by the tag.
+// Reports and memories keep a position for the tag of a release that has passed a stage.
 ReleaseTag tag_if_past(const StageOutcome& outcome, std::uint8_t stage) {
   return outcome.stage >= stage ? outcome.attempt : 0;
 }
@@ -42,12 +42,8 @@ void outcome_fields(Fields& fields, StageOutcome& outcome, std::uint8_t& own_sta
 
 // docs/protocol.md specifies the encoding, under "Names".
 template <typename Fields>
-void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
-  const auto has_version = [&](FollowerVersion version, std::uint32_t elements) {
-    const bool has_more = fields.has_more(elements, report.version >= version);
-    if (has_more) report.version = std::max(report.version, version);
-    return has_more;
-  };
+void report_fields(Fields& fields, HostReport& report) {
+  ReleaseTag passed = tag_if_past(report.outcome, kFleetStage);  // readers use `outcome`
   fields.id(report.host.key, "host");
   fields.clipped(report.name, kMaxHostNameBytes, "name");
   fields.numbers("number", report.number);
@@ -55,7 +51,6 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
   fields.number(report.since, kMaxReportTime, "since");
   fields.clipped(report.why, kMaxWhyBytes, "why");
   fields.numbers("runs", report.runs);
-  if (!has_version(FollowerVersion::k0_2, 1)) return;
   fields.record("details", [&] {
     std::uint32_t flags = 0;
     for (std::size_t bit = 0; bit < kReportFlags.size(); ++bit)
@@ -68,9 +63,9 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
     for (std::size_t bit = 0; bit < kReportFlags.size(); ++bit)
       report.*kReportFlags[bit] = (flags >> bit & 1) != 0;
     fields.clipped(report.output, kMaxOutputBytes, "output");
-    if (!has_version(FollowerVersion::k0_3, 4)) return;
     outcome_fields(fields, report.outcome, report.stage);
-    if (!has_version(FollowerVersion::k0_4, 1)) return;
+    // An owner stores one report as the outcome of a rollout, and those of 0.3 end here.
+    if (!fields.has_more(1)) return;
     fields.record("health", [&] {
       fields.numbers("checked", report.checked_ms);
       fields.number(report.outcome.recoveries, kMaxRecoveries, "recoveries");
@@ -149,11 +144,10 @@ std::uint32_t zone_hash(const std::string& zone) {
 // The start of the output goes first, and then the end of the reason.
 Bytes HostReport::encode() const {
   HostReport own = *this;
-  ReleaseTag passed = tag_if_past(outcome, kFleetStage);
   own.why.resize(std::min(why.size(), kMaxWhyBytes));
   own.output.erase(0, output.size() - std::min(output.size(), kMaxOutputBytes));
   const auto list = [&](FieldWriter& fields) {
-    fields.record("", [&] { report_fields(fields, own, passed); });
+    fields.record("", [&] { report_fields(fields, own); });
   };
   Bytes text = FieldWriter::encode(list);
   if (text.size() <= kMaxTextBytes) return text;
@@ -165,13 +159,11 @@ Bytes HostReport::encode() const {
 
 std::optional<HostReport> HostReport::decode(ByteView text) {
   HostReport report;
-  ReleaseTag passed = 0;
   const auto list = [&](FieldReader& fields) {
-    fields.record("report", [&] { report_fields(fields, report, passed); });
+    fields.record("report", [&] { report_fields(fields, report); });
   };
   if (text.size() > kMaxTextBytes || !FieldReader::decode(text, "report", list))
     return std::nullopt;
-  translate_report(report, passed);
   return report;
 }
 

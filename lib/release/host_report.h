@@ -51,7 +51,7 @@ struct StageOutcome {
 
 struct HostId {
   SignerId key;
-  // Tells clones of one image apart, which share the key. 0 for a follower of version 0.1.
+  // Tells clones of one image apart, which share the key. Never 0.
   std::uint32_t machine = 0;
 
   // Names the host in a list of canaries, and orders hosts for the draw.
@@ -62,9 +62,6 @@ struct HostId {
 
 std::uint32_t zone_hash(const std::string& zone);
 
-enum class FollowerVersion : std::uint8_t { k0_1, k0_2, k0_3, k0_4 };
-
-// decode() fills in the fields that an earlier version does not send.
 struct HostReport {
   using State = FollowerState;
   static constexpr std::uint32_t kNoCheck = 0, kCheckFails = UINT32_MAX;
@@ -76,7 +73,6 @@ struct HostReport {
   std::int64_t since = 0;  // when the state began; Unix time
   std::string why = {};    // reason for kFailed or kWaiting
   std::uint64_t runs = 0;  // the host's current release; 0: none, or no longer listed
-  FollowerVersion version = host.machine == 0 ? FollowerVersion::k0_1 : FollowerVersion::k0_4;
 
   // The follower's run, and a counter within it. A higher value proves that the host is alive.
   std::pair<std::uint64_t, std::uint32_t> sequence = {};
@@ -85,7 +81,7 @@ struct HostReport {
   // On the current release: the healthy time without interruption, and the age of the passed check
   // that ends it, or kCheckFails unless the last three have passed. Both are on the host's clock.
   std::uint32_t healthy_seconds = 0, checked_ms = kNoCheck;
-  std::uint32_t age = 0;   // see HostMemory::age; 0 before version 0.5
+  std::uint32_t age = 0;   // see HostMemory::age
   std::uint32_t zone = 0;  // zone_hash()
   // The last release for which it was a canary, unless that or a later one is promoted.
   std::uint32_t last_canary = 0;
@@ -103,7 +99,6 @@ struct HostReport {
   bool is_exempt = false;        // it did not have to switch, or has been flaky since before it did
   std::string output = {};       // kFailed: the end of the command's or check's output
 
-  bool is_legacy() const { return version == FollowerVersion::k0_1; }
   bool is_unsteady() const {
     return (was_healthy || state == State::kCurrent) && checked_ms == kCheckFails;
   }

@@ -20,7 +20,7 @@ Judgement judge_kept_release(const ReleaseChanges& changes, const ReleaseUse& us
   if (follows && changes.edited_by_hook) return {kPreferNewCopy, *changes.edited_by_hook};
 
   // Without its input, --then can destroy data: `rm -r uploads/; ln -s ...` follows its own
-  // symlink. Scripts for version 0.6.0 rely on a refusal.
+  // symlink.
   const bool needs_input = use.has_then && !follows && !use.was_prepared;
   const auto& removed = changes.removed;
   if (use.action != Action::kRollback) {

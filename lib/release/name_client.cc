@@ -88,7 +88,7 @@ void NameClient::on_members_changed() {
   std::set<HostPort> owners;
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) owners.insert(owner.where);
-  std::erase_if(responses_, [&](const auto& entry) { return !owners.contains(entry.first); });
+  std::erase_if(acknowledged_, [&](const HostPort& owner) { return !owners.contains(owner); });
 }
 
 // Waits for the whole member table: a partial one would give the wrong owners.
@@ -153,13 +153,10 @@ void NameClient::on_event(const net::Event& event) {
 
 // Owners are not trusted: every record is verified here.
 void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& encoded) {
-  if (encoded) first_response_ = std::min(first_response_, net::Loop::now());
-  if (!encoded || encoded->empty()) {
-    responses_[owner] = encoded ? Response::kAcknowledged : Response::kUnsupported;
-    // An owner of the first release accepts the announce but passes on no record, so a follower's
-    // few owners may not include one that the publisher reaches.
-    if (!encoded && request_.follows && !std::exchange(uses_all_owners_, true))
-      for (node::AnnounceClient& client : clients_) client.set_spread(0);
+  if (!encoded) return;
+  first_response_ = std::min(first_response_, net::Loop::now());
+  if (encoded->empty()) {
+    acknowledged_.insert(owner);
     return;
   }
   const auto verified = verify_record(*encoded, request_.link);
@@ -171,14 +168,14 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
   }
   const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
   if (is_news) set_known(verified->record);
-  responses_[owner] = Response::kAcknowledged;
+  acknowledged_.insert(owner);
   if (events_.on_record && (is_news || verified->record != request_.known))
     events_.on_record(*verified);
 }
 
 void NameClient::set_known(const SignedRecord& record) {
   request_.known = record;
-  responses_.clear();
+  acknowledged_.clear();
   for (node::AnnounceClient& client : clients_) client.set_word(record.encode());
 }
 
@@ -192,7 +189,7 @@ void NameClient::report(tracker::FollowerReport report, bool to_all_owners, Byte
   for (node::AnnounceClient& client : clients_) {
     client.set_report(report);
     const std::size_t few = &client == table_client_ ? gossip::kOwnersOfOne : node::kTrackerSpread;
-    if (request_.follows) client.set_spread(to_all_owners || uses_all_owners_ ? 0 : few);
+    if (request_.follows) client.set_spread(to_all_owners ? 0 : few);
   }
 }
 
@@ -210,8 +207,6 @@ void NameClient::begin_poll() {
   bool waits = is_discovering_;
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
-      const auto response = responses_.find(owner.where);
-      if (response != responses_.end() && response->second == Response::kUnsupported) continue;
       if (client.is_announced_at(owner.where))
         connected.push_back(owner.where);
       else
@@ -254,11 +249,11 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
   const bool is_first = reading.step == Reading::Step::kUptime;
   const std::optional<Duration> uptime = tracker::uptime_in(reports);
   // This responds to a request that a later poll has replaced.
-  if (is_first ? !uptime && reports.status : uptime.has_value()) return;
+  if (is_first != uptime.has_value()) return;
   bool has_more = scope_ != FleetView::Scope::kStatus;
   if (is_first) {
-    reading.uptime = uptime;
-    reading.status = reports.status;
+    reading.uptime = *uptime;
+    reading.status = reports.status.value_or(tracker::RolloutStatus());
   } else {
     reading.received += reports.reports.size();
     const std::size_t most =
@@ -277,29 +272,31 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
 }
 
 void NameClient::end_poll() {
-  OwnersPoll poll{true, Duration::max(), {}, {}};
+  std::optional<OwnersPoll> poll;
+  bool is_complete = true;
   bool is_acknowledged = false, misses_live_owner = false, is_connecting = false;
   const auto readings = std::exchange(readings_, {});
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto reading = readings.find(owner.where);
       if (reading == readings.end() || reading->second.step != Reading::Step::kDone) {
-        poll.is_complete = false;
+        is_complete = false;
         misses_live_owner |= client.is_announced_at(owner.where) && reading != readings.end();
         is_connecting |= !owner.answered && !owner.failed;
         continue;
       }
-      is_acknowledged |= responses_.contains(owner.where);
-      poll.uptime = std::min(poll.uptime, reading->second.uptime);  // unknown is the least
-      poll.longest_uptime = std::max(poll.longest_uptime, reading->second.uptime);
-      if (reading->second.status) poll.merge(*reading->second.status);
+      is_acknowledged |= acknowledged_.contains(owner.where);
+      add_response(poll, reading->second.uptime, reading->second.status);
     }
   // That owner may be the only one that knows of another host's turn.
   connecting_since_ = is_connecting ? std::min(connecting_since_, net::Loop::now()) : kNever;
   misses_live_owner |= is_connecting && net::Loop::now() - connecting_since_ < kOwnerTimeout;
-  if (poll.status && misses_live_owner) poll.status->serial = 0;
-  poll_timer_.arm(is_acknowledged ? kNever : net::Loop::now() + kPollRetry);
-  if (is_acknowledged && events_.on_reports_end) events_.on_reports_end(poll);
+  if (!is_acknowledged) return poll_timer_.arm(net::Loop::now() + kPollRetry);
+
+  poll_timer_.arm(kNever);
+  poll->is_complete = is_complete;
+  if (misses_live_owner) poll->status.serial = 0;
+  if (events_.on_reports_end) events_.on_reports_end(*poll);
 }
 
 OwnerStatus NameClient::status() const {
@@ -310,16 +307,13 @@ OwnerStatus NameClient::status() const {
     return status;
   }
   status.members = members_;
-  status.all_responded = !is_discovering_;
-  status.all_refused = !is_discovering_ && responses_.empty();
+  status.all_refused = !is_discovering_ && acknowledged_.empty();
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
-      const auto response = responses_.find(owner.where);
-      status.all_responded &= response != responses_.end();
       status.all_refused &= owner.refused;
-      if (response == responses_.end() || response->second != Response::kAcknowledged)
-        status.lagging.push_back(owner.where.to_string());
+      if (!acknowledged_.contains(owner.where)) status.lagging.push_back(owner.where.to_string());
     }
+  status.all_responded = !is_discovering_ && status.lagging.empty();
   status.all_refused &= !status.lagging.empty();
   return status;
 }
@@ -330,20 +324,14 @@ bool NameClient::is_connected(const HostPort& owner) const {
 }
 
 std::string NameClient::problem() const {
-  bool is_unsupported = false;
-  for (const auto& [owner, response] : responses_) {
-    // A follower also needs the next record, so an owner that has gone since does not count.
-    if (request_.follows && !is_connected(owner)) continue;
-    if (response == Response::kAcknowledged) return "";
-    is_unsupported = true;
-  }
+  // A follower also needs the next record, so an owner that has gone since does not count.
+  for (const HostPort& owner : acknowledged_)
+    if (!request_.follows || is_connected(owner)) return "";
+
   const NameLink& link = request_.link;
   const char* const kind = link.members.empty()    ? "tracker"
                            : link.trackers.empty() ? "member"
                                                    : "tracker or member";
-  if (is_unsupported)
-    return absl::StrCat("each ", kind, " that responded for ", link.name,
-                        " runs a version without support for names; upgrade them first");
   std::vector<std::string> failures;
   for (const node::AnnounceClient& client : clients_)
     for (const std::string& failure : client.failures(/*needs_peers=*/false))

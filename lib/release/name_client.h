@@ -4,6 +4,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -30,19 +31,14 @@ class NameClient : public NameSession {
   Duration stop() override;
 
  private:
-  enum class Response {
-    kAcknowledged,  // the owner has our newest record
-    kUnsupported,   // its version keeps no names
-  };
-
   // The progress of a request for reports at one owner.
   struct Reading {
     enum class Step { kUptime, kReports, kDone };
     Step step = Step::kUptime;
     PeerId after = {};
     std::size_t received = 0;
-    std::optional<Duration> uptime = std::nullopt;
-    std::optional<tracker::RolloutStatus> status = std::nullopt;
+    Duration uptime{};
+    tracker::RolloutStatus status = {};
   };
 
   Secret psk() const;
@@ -66,8 +62,8 @@ class NameClient : public NameSession {
   SessionRequest request_;  // `known` is kept up to date
   SessionEvents events_;
   SwarmId swarm_;
-  std::map<HostPort, Response> responses_;
-  Time next_warning_;  // about a forged record
+  std::set<HostPort> acknowledged_;  // the owners that have our newest record
+  Time next_warning_;                // about a forged record
   FleetView::Scope scope_ = FleetView::Scope::kAll;
   std::map<HostPort, Reading> readings_;  // empty unless a request for reports is under way
   Time first_response_ = kNever, connecting_since_ = kNever;
@@ -79,7 +75,6 @@ class NameClient : public NameSession {
   // For a session that follows.
   node::AnnounceClient* table_client_ = nullptr;
   std::optional<node::TableOwners> table_owners_;
-  bool uses_all_owners_ = false;
   // For any other session.
   bool is_discovering_ = false;
   std::size_t members_ = 0;

@@ -37,7 +37,7 @@ Result<NameState> NameOwners::read_once(FleetView::Scope scope) {
                            [&] { return state.record.has_value(); }));
   if (!state.record) return state;
   const ReleaseList& list = state.record->releases;
-  state.releases = state.fleet.assess(list, net::Loop::now(), unix_time());
+  state.releases = state.fleet.assess(list, net::Loop::now());
   if (list.newest() != nullptr && scope == FleetView::Scope::kAll)
     state.halted = RolloutObserver(list, *list.newest(), net::Loop::now(), state.fleet)
                        .on_poll_end(**ended, net::Loop::now(), unix_time())

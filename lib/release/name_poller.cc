@@ -91,8 +91,7 @@ RolloutWatch::RolloutWatch(net::Loop& loop, OpenSession open, const NameLink& li
       health_("the lookup of " + link.name),
       poller_(loop, std::move(open), {link, record.record}, {kMaxPollGap},
               {[this](const VerifiedRecord& heard) {
-                 if (heard.record == poller_.known())
-                   observer_.on_releases(heard.releases, net::Loop::now());
+                 if (heard.record == poller_.known()) observer_.on_releases(heard.releases);
                },
                [this](const HostReport& report, const ReportLease& lease) {
                  observer_.on_report(report, net::Loop::now(), lease);

@@ -3,10 +3,8 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "base/counted.h"
 #include "base/take_front.h"
 #include "base/units.h"
-#include "release/earlier_versions.h"
 
 namespace p2p {
 namespace {
@@ -108,19 +106,17 @@ void Publication::on_poll_end(const OwnersPoll& poll, Time now) {
 // key, so their age bounds the outage. Hence a new name with a new key does not wait.
 Duration Publication::time_to_settle(const OwnersPoll& poll) const {
   const Duration watched = now_ - *config_.watching_since;
-  if (rank_ && !poll.uptime) return {};
-  const Duration uptime = poll.uptime.value_or(watched);
   const std::int64_t known_ms =
       std::max(top_.confirmed_ms, static_cast<std::int64_t>(config_.serial / 1000));
   const std::int64_t age_ms = unix_ms() - known_ms;
   Duration needed = config_.reconnect_time;
   if (age_ms >= 0) {
-    const Duration outage = std::chrono::milliseconds(age_ms) - uptime;
+    const Duration outage = std::chrono::milliseconds(age_ms) - poll.uptime;
     needed = outage <= Duration::zero()
                  ? Duration::zero()
                  : std::min(needed, 2 * outage + tracker::kFirstRetry + kConnectTime);
   }
-  return std::max(needed - uptime, rank_ ? Duration::zero() : kSharedStoreDelay - watched);
+  return std::max(needed - poll.uptime, rank_ ? Duration::zero() : kSharedStoreDelay - watched);
 }
 
 void Publication::after_read(const OwnersPoll& poll) {
@@ -140,8 +136,8 @@ void Publication::after_read(const OwnersPoll& poll) {
   base_ = top_;
   const bool is_signed_by_this_key = rank_ && rank_->first == config_.serial;
   owners_are_steady_ =
-      is_signed_by_this_key && poll.is_complete && poll.uptime &&
-      std::chrono::milliseconds(std::abs(unix_ms() - top_.confirmed_ms)) < *poll.uptime;
+      is_signed_by_this_key && poll.is_complete &&
+      std::chrono::milliseconds(std::abs(unix_ms() - top_.confirmed_ms)) < poll.uptime;
   if (change_.kind == Kind::kNone) return finish(Published{top_, {}});
   if (const auto fork = find_fork()) {
     forked_at_ = std::min(forked_at_, now_);
@@ -159,17 +155,14 @@ void Publication::after_read(const OwnersPoll& poll) {
   list ? write(*std::move(list)) : finish(list.error());
 }
 
-// Followers of version 0.1 keep earlier releases without serving them. And if a release has taken
-// all hosts down, the rollback must be in place before they return.
+// If a release has taken all hosts down, the rollback must be in place before they return.
 bool Publication::may_be_on_hosts() const {
   bool are_all_down = !fleet_.hosts().empty();
   for (const auto& [id, host] : fleet_.hosts()) {
     if (!fleet_.is_live(host, now_)) continue;
     are_all_down = false;
     const Release* const runs = top_.find(host.report.runs);
-    if ((runs != nullptr && runs->content == change_.release.content) ||
-        (host.report.is_legacy() && adds_release()))
-      return true;
+    if (runs != nullptr && runs->content == change_.release.content) return true;
   }
   return are_all_down && adds_release();
 }
@@ -247,13 +240,6 @@ Status Publication::prepare(const OwnersPoll& poll) {
 }
 
 Status Publication::prepare_plan(const OwnersPoll& poll) {
-  const bool needs_status = change_.release.max_unavailable > 0 ||
-                            change_.unavailable_permille > 0 || !change_.wave_permilles.empty();
-  if (needs_status && !poll.status)
-    return refused_error(Cause::kUnsupported,
-                         "--max-unavailable and several canary stages need p2p 0.3.0 on the "
-                         "trackers or members, and on the agents; upgrade them first");
-
   set_limit();
 
   const bool may_lack_orders =
@@ -269,22 +255,15 @@ Status Publication::prepare_plan(const OwnersPoll& poll) {
 
 void Publication::set_limit() {
   Release& release = change_.release;
-  std::uint32_t older = 0, known = 0;
+  std::uint32_t known = 0;
   for (const auto& [id, host] : fleet_.hosts()) {
     known += !host.report.has_stopped && !host.report.is_newcomer;
-    if (!fleet_.is_live(host, now_)) continue;
-    ++release.hosts;
-    older += host.report.version < FollowerVersion::k0_3;
+    release.hosts += fleet_.is_live(host, now_);
   }
   if (change_.unavailable_permille > 0)
     release.max_unavailable = std::max(release.hosts * change_.unavailable_permille / 1000, 1u);
   // Owners forget a silent majority when they restart, and --wait must not.
   if (release.hosts > 0 && known > 2 * release.hosts) release.hosts = known;
-  if (older > 0 && (release.max_unavailable > 0 || !change_.wave_permilles.empty()))
-    notify(
-        absl::StrCat("followers before p2p 0.3.0 ignore --max-unavailable, and join no canary "
-                     "stage but the first; upgrade those on ",
-                     counted(older, "host")));
 }
 
 // The real run repeats the steps of the dry run.
@@ -324,7 +303,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   const Release* good = change_.target == 0 ? list.last_good() : list.find(change_.target);
   if (change_.target == 0 && good != nullptr && good == newest)
     good = list.last_good(newest->content);
-  if (change_.target == 0 && fleet_.assess(list, now_, unix_ms() / 1000).has_failed_rollback(good))
+  if (change_.target == 0 && fleet_.assess(list, now_).has_failed_rollback(good))
     return exists_error(
         "the rollback to release ", good->number,
         " has failed. To undo it, publish the later files again; to retry it, pass --rollback ",
@@ -427,8 +406,7 @@ void Publication::draw_canaries() {
   if (stage.zone.empty() && !is_most(std::ranges::count_if(live, is_sick), live.size()))
     std::erase_if(live, is_sick);
   stage.draw(
-      live, change_.release.content,
-      previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
+      live, previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
   // The first release of a name that nobody follows has no hosts to protect.
   if (!live.empty() || previous != nullptr)
     stage.draw_waves(live, change_.release.content, change_.wave_permilles);
@@ -480,7 +458,7 @@ ReleaseList Publication::merged() const {
       }
     }
   }
-  if (list.newest() != nullptr) fleet_.apply_progress(list, now_, unix_ms() / 1000);
+  if (list.newest() != nullptr) fleet_.apply_progress(list, now_);
   return list;
 }
 

@@ -69,8 +69,7 @@ std::vector<OwnRequest> ReferenceRules::spare_requests(const OwnRequests& reques
 // This also ends the pins of publishes that failed, and of releases that were replaced from other
 // hosts. A pin for a later number than `before` has may be that of a publish that is running.
 std::optional<engine::PinChange> ReferenceRules::pin_change(const engine::ListedContent& content,
-                                                            const ReleaseList& after,
-                                                            bool agent_knows_owners) const {
+                                                            const ReleaseList& after) const {
   const auto needed = needed_contents(after), needed_before = needed_contents(before);
   const auto pin = content.pins.find(owner);
   const auto release = needed.find(content.id);
@@ -80,9 +79,7 @@ std::optional<engine::PinChange> ReferenceRules::pin_change(const engine::Listed
       content.pins.contains(engine::kLegacyOwner) && needed_before.contains(content.id);
 
   if (release == needed.end()) {
-    const bool has_stale_pin = agent_knows_owners
-                                   ? adopts || (has_pin && pin->second < next_number())
-                                   : needed_before.contains(content.id);
+    const bool has_stale_pin = adopts || (has_pin && pin->second < next_number());
     if (has_stale_pin) return engine::PinChange{false, owner};
     return std::nullopt;
   }

@@ -31,8 +31,7 @@ struct ReferenceRules {
   std::vector<OwnRequest> spare_requests(const OwnRequests& requests, const Published& plan,
                                          const ContentId& added) const;
   std::optional<engine::PinChange> pin_change(const engine::ListedContent& content,
-                                              const ReleaseList& after,
-                                              bool agent_knows_owners) const;
+                                              const ReleaseList& after) const;
   // The releases of `before` that have replicas, and whose content is no longer listed.
   std::map<ContentId, const Release*> dropped_releases(const ReleaseList& after) const;
   // Call is_forgotten() only if this is true. Otherwise the requests need not be listed.

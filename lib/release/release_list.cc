@@ -5,7 +5,6 @@
 
 #include "base/fields.h"
 #include "base/random.h"
-#include "base/transformed.h"
 #include "crypto/digest.h"
 
 namespace p2p {
@@ -22,15 +21,6 @@ std::size_t share_of(std::size_t hosts, std::uint16_t permille) {
   return std::max<std::size_t>((hosts * permille + 500) / 1000, 1);
 }
 
-// The lowest `permille` at which the draw by buckets selects the requested share.
-std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const ContentId& content,
-                              std::uint16_t permille) {
-  auto buckets =
-      transformed(hosts, [&](const auto& one) { return bucket_of(one.host.key, content); });
-  std::ranges::sort(buckets);
-  return buckets[share_of(hosts.size(), permille) - 1] + 1;
-}
-
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 constexpr std::int64_t kMsPerSecond = 1000;
 constexpr std::uint32_t kEndlessBake = UINT32_MAX;
@@ -41,9 +31,8 @@ const Release* find_last(const std::vector<Release>& releases, Predicate predica
   return found == releases.rend() ? nullptr : &*found;
 }
 
-// Followers of version 0.1 take a release without a stage as promoted. So failed and superseded
-// releases get a stage that has no hosts, and that never passes if the release is the newest.
-// Versions before 0.3 would skip the waves, so for them the first stage never passes.
+// In a signed record, every release that is not promoted has a stage: for a failed or superseded
+// one, a stage without hosts. The real bake time has a position of its own.
 CanaryStage stage_on_wire(const Release& release, bool is_newest) {
   if (!release.canary)
     return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
@@ -59,8 +48,7 @@ ReleaseState state_of_stage(const std::optional<CanaryStage>& stage, bool is_new
   return is_newest ? ReleaseState::kCanary : ReleaseState::kSuperseded;
 }
 
-// Followers of version 0.1 ignore a change of the stage that they are waiting for, unless the
-// release's time changes too.
+// A signed record has the time of a failed newest release plus one second.
 std::int64_t time_offset(const Release& release, bool is_newest) {
   return is_newest && release.state == ReleaseState::kFailed ? 1 : 0;
 }
@@ -138,13 +126,12 @@ void list_fields(Fields& fields, ReleaseList& list, std::uint32_t& bake_seconds)
 bool CanaryStage::includes(const HostId& host, const ContentId& content,
                            const std::string& host_zone) const {
   if (!zone.empty()) return zone == host_zone;
-  if (needs_volunteer() && host.machine != 0) return false;
+  if (needs_volunteer()) return false;
   if (permille > 0) return bucket_of(host.key, content) < permille;
-  return host.machine != 0 &&
-         (host.rank() < rank_limit || std::ranges::count(listed, host.rank()) > 0);
+  return host.rank() < rank_limit || std::ranges::count(listed, host.rank()) > 0;
 }
 
-void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& content,
+void CanaryStage::draw(const std::vector<HostReport>& live,
                        const std::vector<std::uint32_t>& previous) {
   hosts = static_cast<std::uint32_t>(live.size());
   if (!zone.empty()) {
@@ -152,21 +139,18 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
         static_cast<std::uint32_t>(std::ranges::count(live, zone_hash(zone), &HostReport::zone));
     return;
   }
+  if (live.empty()) {
+    if (permille < 1000) canaries = 1;
+    return;
+  }
+
   std::vector<std::pair<std::uint32_t, std::uint32_t>> order;  // precedence and rank
   for (const HostReport& host : live) {
     const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
     const bool is_down = host.state == FollowerState::kFailed && host.runs == host.number;
     const std::uint32_t fitness = host.is_newcomer ? 0 : is_down ? 2 : !host.is_unsteady();
-    if (!host.is_legacy())
-      order.emplace_back(is_previous ? 0 : UINT32_MAX - 3 * host.last_canary - fitness,
-                         host.host.rank());
-  }
-  if (order.empty()) {
-    if (!live.empty())
-      permille = fitted_permille(live, content, permille);
-    else if (permille < 1000)
-      canaries = 1;
-    return;
+    order.emplace_back(is_previous ? 0 : UINT32_MAX - 3 * host.last_canary - fitness,
+                       host.host.rank());
   }
   canaries = static_cast<std::uint32_t>(share_of(order.size(), std::exchange(permille, 0)));
   std::ranges::sort(order);
@@ -191,8 +175,7 @@ void CanaryStage::draw_waves(const std::vector<HostReport>& live, const ContentI
                              const std::vector<std::uint16_t>& permilles) {
   std::vector<std::uint32_t> ranks;
   for (const HostReport& host : live)
-    if (host.version >= FollowerVersion::k0_3 &&
-        !includes(host.host, content, host.zone == zone_hash(zone) ? zone : ""))
+    if (!includes(host.host, content, host.zone == zone_hash(zone) ? zone : ""))
       ranks.push_back(host.host.rank());
   std::ranges::sort(ranks);
   std::size_t taken = 0;

@@ -24,7 +24,6 @@ inline constexpr std::size_t kMaxListedCanaries = 32;
 // Which hosts get a release first, and how long they must be healthy before the others
 // follow. It is part of the signed record, so a rollout needs no coordinator.
 struct CanaryStage {
-  // Followers of version 0.1 read only these three fields.
   std::uint16_t permille = 0;  // share of the hosts, drawn anew for each content
   std::string zone;            // if set, the canaries are the hosts of this zone
   std::uint32_t bake_seconds = 300;
@@ -52,16 +51,13 @@ struct CanaryStage {
                         const std::string& host_zone) const;
 
   // No host was alive at the draw, so the first host that finds no canary takes that role.
-  // Followers of version 0.1 draw by `permille`.
   bool needs_volunteer() const { return zone.empty() && hosts == 0 && canaries == 1; }
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:
   // those that `previous` lists, the latest canaries, failed hosts, and last flaky ones and
-  // newcomers. Followers of version 0.1 cannot be named, so they are drawn only if there are no
-  // others.
-  void draw(const std::vector<HostReport>& live, const ContentId& content,
-            const std::vector<std::uint32_t>& previous);
+  // newcomers.
+  void draw(const std::vector<HostReport>& live, const std::vector<std::uint32_t>& previous);
   // After draw(): adds a wave for each of the rising shares, which include the earlier stages. A
   // share that adds no live host is skipped.
   void draw_waves(const std::vector<HostReport>& live, const ContentId& content,
@@ -137,14 +133,13 @@ struct Release {
   ReleaseState state = ReleaseState::kPromoted;
   // Identifies the command that published it, whatever number it gets. 0 from version 0.1.
   std::uint32_t nonce = 0;
-  bool has_copies = false;  // a publisher has requested replicas of the content
-  // A publisher before version 0.3 resets the following fields.
+  bool has_copies = false;            // a publisher has requested replicas of the content
   std::uint32_t promotions = 0;       // by an operator; each overrides the failures before it
   std::uint32_t hosts = 0;            // alive when it was published; all if most were silent
   std::uint32_t max_unavailable = 0;  // 0: no limit
   std::uint64_t restores = 0;         // the release that a rollback has published again
   // Most hosts did not run it, or had not been healthy on it, at a later order. So it is no
-  // fallback. A publisher before version 0.4 resets this, and one before 0.5 the next.
+  // fallback.
   bool is_unproven = false;
   bool has_passed_probation = false;  // set by the order that replaces it
 
@@ -161,6 +156,10 @@ struct Release {
   }
   bool operator==(const Release&) const = default;
 };
+
+inline bool is_about(const HostReport& report, const Release& release) {
+  return report.number == release.number && report.release == release.tag();
+}
 
 struct ReleaseList {
   std::int64_t confirmed_ms = 0;  // when the publisher last signed the list; Unix time

@@ -125,7 +125,7 @@ void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
   net::log_warn("cannot serve release ", entry.release->number, " of ", link_.name, ": ",
                 why.message, ". Retrying in ", format_duration(delay));
   entry.durable.reset();
-  // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
+  // The folder may lack the manifest that the retry needs, and peers may have it.
   std::error_code ignored;
   if (std::filesystem::exists(folder_.manifest_of(entry.release->content), ignored)) return;
   client::Job job = backend_.job_for(entry.release->link(link_));

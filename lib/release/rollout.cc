@@ -139,9 +139,6 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
     }
     suspected_at_ = kNever;
   }
-  if (is_first && config_.legacy_uptime &&
-      !recover_memory(memory, releases, config_.host, config_.zone, orders_.current()))
-    config_.legacy_uptime.reset();
   if (is_new && !is_first && has_fallen_back_in_vain(*listed))
     health_.mark_newcomer(NewcomerReason::kFailingAtRollback);
 
@@ -237,7 +234,6 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
   if (is_same) return;
   if (before && chosen && chosen->number < before->number && orders_.current() == before->content)
     actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
-  if (before) config_.legacy_uptime.reset();
   retry_.reset();
   health_.on_new_target();
   is_in_outage_ = false;
@@ -422,7 +418,6 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
 
   if (failure) {
     health_.on_check_failed(bake_end());
-    config_.legacy_uptime.reset();
     if (has_switched_to_target()) {
       failure_ = *failure;
       if (health_.failed_checks() == kFailedChecks) fail(*failure, std::nullopt);
@@ -445,9 +440,7 @@ void HostRollout::become_healthy() {
   if (health_.is_newcomer()) memory.rejected.clear();
 
   const bool was_baked = health_.has_baked(bake_end());
-  const auto uptime =
-      health_.healthy_since() ? std::nullopt : std::exchange(config_.legacy_uptime, {});
-  health_.mark_healthy(now_, uptime.value_or(Duration()));
+  health_.mark_healthy(now_);
   if (health_.is_steady()) memory.age = std::max(memory.age, 1u);
   is_in_outage_ = false;
   // It is up again, so it needs a turn for the next release.

@@ -55,9 +55,6 @@ struct RolloutConfig {
   std::string zone = {};
   std::optional<Duration> check_interval = std::nullopt;  // none: the host has no health check
   bool rolls_back = false;  // leave a release whose command or check fails here
-  // Set at the first start in a folder without a memory, for recover_memory(): for how long the
-  // current release has been running.
-  std::optional<Duration> legacy_uptime = std::nullopt;
 };
 
 struct Failure {

@@ -5,9 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
-#include "release/earlier_versions.h"
 #include "release/publication.h"
-#include "release/stage_watch.h"
 
 namespace p2p {
 namespace {
@@ -43,8 +41,8 @@ bool is_fleet_cut_off(const FleetView& fleet, const Release& release, Time now) 
   bool has_waiting_host = false;
   for (const auto& [id, host] : fleet.hosts()) {
     if (now - host.heard <= kHostSilence - kReactionTime) return false;
-    has_waiting_host |= is_about(host.report, release) && is_renewed(host.report) &&
-                        !host.report.has_stopped && host.report.state == FollowerState::kWaiting;
+    has_waiting_host |= is_about(host.report, release) && !host.report.has_stopped &&
+                        host.report.state == FollowerState::kWaiting;
   }
   return has_waiting_host;
 }
@@ -59,13 +57,6 @@ RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now
       last_poll_(now),
       settled_at_(now) {}
 
-void RolloutObserver::on_releases(const ReleaseList& releases, Time now) {
-  releases_ = releases;
-  const Release* const listed = releases_.find_same(release_);
-  if (promoted_at_ && listed != nullptr && !listed->canary)
-    promoted_at_ = std::min(*promoted_at_, now);
-}
-
 RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
                                              std::int64_t unix_time) {
   // Owners that have run all the time lack a report only if its host was retired.
@@ -76,14 +67,14 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   // An owner that is younger than the record has lost the reports.
   const Duration record_age = std::max<Duration>(
       now - started_, std::chrono::seconds(unix_time - 1 - releases_.confirmed_ms / 1000));
-  if (poll.uptime && *poll.uptime < std::min(record_age, kReconnectTime)) {
-    settled_at_ = std::max(settled_at_, now - *poll.uptime + kReconnectTime);
+  if (poll.uptime < std::min(record_age, kReconnectTime)) {
+    settled_at_ = std::max(settled_at_, now - poll.uptime + kReconnectTime);
     fleet_.listen_from(settled_at_);
   }
 
   RolloutProgress progress;
   ReleaseList list = releases_;
-  if (list.newest() != nullptr) fleet_.apply_progress(list, now, unix_time);
+  if (list.newest() != nullptr) fleet_.apply_progress(list, now);
   const Release* const listed = list.find_same(release_);
   if (listed != nullptr) release_ = *listed;
   fleet_.add_outcome(fleet_.outcome(release_));
@@ -98,13 +89,8 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   }
 
   if (const Release* good = list.advised_rollback()) progress.last_good = good->number;
-  const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
-  if (release_.state == ReleaseState::kPromoted) {
-    if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;
-    // Not all followers can see waves pass, so only a signed record is sure to move them.
-    if (!promoted_at_ && (!signed_stage || signed_stage->waves.empty()))
-      promoted_at_ = signed_stage ? now + canary_poll_interval(*signed_stage) : now;
-  }
+  if (release_.state == ReleaseState::kPromoted && releases_.newest()->canary)
+    progress.unsigned_event = ReleaseEvent::kPassed;
   sort_hosts(progress, now);
   StageTally tally = fleet_.tally(list, now);
   if (release_.state == ReleaseState::kFailed) {
@@ -133,12 +119,10 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   return progress;
 }
 
-// The host has a lease, but has not reacted to the record or to the end of the canary stage.
+// The host has a lease, but has not reacted to the record.
 bool RolloutObserver::is_unresponsive(const FleetView::Host& host, Time now) const {
-  const Duration silence = fleet_.silence(host, now);
-  if (!is_about(host.report, release_)) return std::min(silence, now - started_) > kReactionTime;
-  return host.report.state == FollowerState::kWaiting && !is_renewed(host.report) && promoted_at_ &&
-         std::min(silence, now - *promoted_at_) > kReactionTime;
+  return !is_about(host.report, release_) &&
+         std::min(fleet_.silence(host, now), now - started_) > kReactionTime;
 }
 
 void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
@@ -188,8 +172,7 @@ std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, cons
     const bool counts =
         &one != releases_.newest() ||
         (one.promotions == 0 && one.hosts > std::max(fleet_.hosts().size() * 2, known + unknown));
-    if (counts && poll.longest_uptime &&
-        *poll.longest_uptime < std::chrono::seconds(unix_time - 1 - one.time)) {
+    if (counts && poll.longest_uptime < std::chrono::seconds(unix_time - 1 - one.time)) {
       unknown = std::max<std::size_t>(one.hosts, known) - known;
       ran = &one != releases_.newest() ? one.number : previous->number;
     }

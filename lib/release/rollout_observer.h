@@ -34,7 +34,7 @@ class RolloutObserver {
   RolloutObserver(ReleaseList releases, Release release, Time now,
                   FleetView fleet = FleetView(FleetView::Scope::kAll));
 
-  void on_releases(const ReleaseList& releases, Time now);
+  void on_releases(const ReleaseList& releases) { releases_ = releases; }
   void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease()) {
     fleet_.add(report, now, lease);
   }
@@ -54,8 +54,7 @@ class RolloutObserver {
   FleetView fleet_;
   Time started_;
   Time last_poll_;
-  Time settled_at_;                  // when the hosts of a restarted owner are back
-  std::optional<Time> promoted_at_;  // when waiting hosts can have learnt of the promotion
+  Time settled_at_;  // when the hosts of a restarted owner are back
 };
 
 }  // namespace p2p

@@ -71,7 +71,7 @@ void StageWatch::on_poll_end(const ReleaseList& list, const OwnersPoll& poll,
                              FleetView::Scope scope, const HostReport& own, Duration took,
                              Time now) {
   using enum FleetView::Scope;
-  if (poll.status) fleet_size_ = std::max(poll.status->followers, 1u);
+  fleet_size_ = poll.status.followers;
   if (took > kMaxPollGap || !poll.is_settled()) fleet_.listen_from(now);
   if (scope != kStatus) {
     fleet_.add(own, now);

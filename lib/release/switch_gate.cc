@@ -36,12 +36,8 @@ void SwitchGate::move_to(State state, Time poll_at) {
 
 void SwitchGate::on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now) {
   if (state_ == State::kIdle || state_ == State::kOpen) return;
-  if (limit_ == 0 && (may_go_on || !poll.status)) return move_to(State::kOpen, kNever);
-  if (!poll.status) {
-    why_ = "--max-unavailable needs p2p 0.3.0 on its agent and on a tracker or member";
-    return move_to(State::kWaiting, now + kTurnPollRetry);
-  }
-  const tracker::RolloutStatus& status = *poll.status;
+  if (limit_ == 0 && may_go_on) return move_to(State::kOpen, kNever);
+  const tracker::RolloutStatus& status = poll.status;
   const std::uint32_t position = status.taken + status.ahead;
   if (std::exchange(position_, position) != position) moved_at_ = now;
   const Duration by_position = limit_ == 0

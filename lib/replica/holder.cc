@@ -57,8 +57,7 @@ void Holder::on_message(SessionId id, const Message& message, Time now) {
   if (const auto* pong = std::get_if<Pong>(&message)) {
     hello_.known_hosts = pong->hosts;
     session.pong = *pong;
-    if (pong->unix_ms != 0)
-      session.clock_lag = clock_.unix_time - static_cast<std::int64_t>(pong->unix_ms / 1000);
+    session.clock_lag = clock_.unix_time - static_cast<std::int64_t>(pong->unix_ms / 1000);
   }
 }
 
@@ -122,7 +121,7 @@ void Holder::set_space(std::uint64_t space) {
 void Holder::set_draining(bool is_draining) {
   // Each drain needs fresh evidence. The Hello makes a planner verify the other copies again.
   for (auto& [id, session] : sessions_) {
-    if (!is_draining || !session.pong || session.pong->unix_ms == 0) continue;
+    if (!is_draining || !session.pong) continue;
     session.released.clear();
     session.owes_hello = true;
   }
@@ -138,7 +137,7 @@ void Holder::set_stopping() {
   for (auto& [id, session] : sessions_) session.owes_hello = true;
 }
 
-// A planner of version 0.2 knows no roles, but also moves the copies of a host without space.
+// A draining host offers no space, which makes a planner move its copies.
 void Holder::update_hello() {
   const Hello before = hello_;
   hello_.space = is_draining_ ? 0 : space_;
@@ -157,7 +156,6 @@ void Holder::set_health(const Health& health) {
 std::optional<Handover> Holder::handover() const {
   Handover worst;
   for (const auto& [id, session] : sessions_) {
-    if (session.pong && session.pong->unix_ms == 0) continue;
     if (!session.pong || session.pong->role != hello_.role) {
       if (hello_.role == Role::kStopping) return std::nullopt;
     } else if (const Handover& told = session.pong->handover;
@@ -167,11 +165,10 @@ std::optional<Handover> Holder::handover() const {
   }
   if (hello_.role == Role::kStopping)
     return sessions_.empty() ? std::nullopt : std::optional(worst);
-  // A planner of version 0.2 releases without evidence, so its release must stand until the drop.
   const auto is_released = [&](const RequestId& id) {
     return !sessions_.empty() && std::ranges::all_of(sessions_, [&](const auto& each) {
       const Session& session = each.second;
-      return session.pong && session.pong->unix_ms != 0 && session.released.contains(id);
+      return session.pong && session.released.contains(id);
     });
   };
   worst.remaining = static_cast<std::uint32_t>(std::ranges::count_if(
@@ -316,12 +313,8 @@ void Holder::drop_if_released(const RequestId& id) {
     const auto release = each.second.released.find(id);
     return release != each.second.released.end() && now_ - release->second >= delay;
   };
-  // A drained host needs no space, and its copy may yet be the last. A planner of version 0.2
-  // cannot take a release back.
-  const bool stays = is_draining_ && slot.state == CopyState::kComplete &&
-                     std::ranges::all_of(sessions_, [](const auto& each) {
-                       return !each.second.pong || each.second.pong->unix_ms != 0;
-                     });
+  // A drained host needs no space, and its copy may yet be the last.
+  const bool stays = is_draining_ && slot.state == CopyState::kComplete;
   if (slot.is_held() && !stays && std::ranges::all_of(sessions_, has_released))
     set_state(slot, CopyState::kNone);
 }

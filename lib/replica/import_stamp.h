@@ -1,8 +1,8 @@
 // ImportStamp: records in the request of an imported digest until when a tag has named it.
 //
-// It is a suffix of `owner`, as in "tag 1 [until 1767225600000 v1767139200001]", because version
-// 0.6 stores and forwards that text, but drops new fields. A stamp is valid for one version of its
-// request. So `replicate` of any release voids it, which exempts the digest from --keep.
+// It is a suffix of `owner`, as in "tag 1 [until 1767225600000 v1767139200001]", which is signed
+// and stored. A stamp is valid for one version of its request. So `replicate` voids it, which
+// exempts the digest from --keep.
 #pragma once
 
 #include <optional>

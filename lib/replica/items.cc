@@ -65,11 +65,6 @@ Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content
   return Item{content, record.bytes, std::move(blob)};
 }
 
-Result<bool> has_cuts(const engine::LocalEngine& engine, const ContentId& content) {
-  P2P_ASSIGN(const auto manifest, manifest_of(engine, *engine.report(content)));
-  return manifest->cuts.has_value();
-}
-
 engine::Source source_of(const Request& request, const Item& item,
                          std::shared_ptr<const Manifest> folder) {
   if (!item.blob) return Link::parse(request.link).value();

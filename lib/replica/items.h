@@ -18,8 +18,6 @@ namespace p2p::replica {
 
 // The entry must be complete, and shared with peers.
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content);
-// Whether the entry is cut at file borders. item_of() must have accepted it.
-Result<bool> has_cuts(const engine::LocalEngine& engine, const ContentId& content);
 
 // Fetches the item from peers only. `folder`: the manifest of a blob that is a folder.
 engine::Source source_of(const Request& request, const Item& item,

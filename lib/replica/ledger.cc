@@ -44,7 +44,6 @@ std::string why_full(const Host& host, const Request& request) {
   const Hello& hello = host.hello;
   if (host.footprint.requests() >= hello.max_replicas)
     return absl::StrCat(" has reached its limit of ", hello.max_replicas, " replicas (",
-                        hello.max_replicas < kMaxReplicasOfHost ? "upgrade it, or " : "",
                         kHowToWithdraw, ")");
 
   const std::uint64_t free = hello.space - std::min(hello.space, host.footprint.bytes());
@@ -107,26 +106,11 @@ Shortage shortage_of(const Tally& tally, std::size_t expected, const Obstacles& 
   return is_fetching ? Shortage::kPending : Shortage::kNoSource;
 }
 
-// Names the hosts that only their version keeps from holding a copy. Empty if there are none.
-std::string outdated_hosts(const Ledger& ledger, const Request& request) {
-  if (!request.has_cuts()) return "";
-  HostNotes outdated;
-  for (const auto& [number, host] : ledger.hosts)
-    if (host.is_up && host.offers_space_for(request) && !host.is_eligible_for(request))
-      outdated.add(host, "");
-  std::vector<std::string> names;
-  outdated.append_to(names);
-  if (names.empty()) return "";
-  return "it was seeded with --chunking files, which needs p2p 0.7.0; upgrade " + names.front();
-}
-
-std::string too_few_hosts(const Ledger& ledger, const Request& request, std::size_t eligible) {
-  const std::string outdated = outdated_hosts(ledger, request);
-  const std::string advice = outdated.empty() ? "; start agents with --replica-space SIZE"
-                                              : " and can read it: " + outdated;
+std::string too_few_hosts(const Request& request, std::size_t eligible) {
   return absl::StrCat(eligible == 0 ? "no agent" : "only " + counted(eligible, "agent"),
                       request.zone.empty() ? "" : " in zone " + request.zone,
-                      eligible > 1 ? " offer" : " offers", " replica space", advice);
+                      eligible > 1 ? " offer" : " offers",
+                      " replica space; start agents with --replica-space SIZE");
 }
 
 // A host that is being retired must not be switched off while it has such a copy.
@@ -255,8 +239,6 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   Tally tally = count_copies(ledger, entry);
   if (tally.complete >= tally.wanted) {
     if (!request.is_withdrawn()) tally.reason = unmoved_copies(ledger, entry);
-    if (request.is_for_all() && tally.reason.empty())
-      tally.reason = outdated_hosts(ledger, request);
     if (request.purges) tally.reason = hosts_with_purged_data(ledger, entry);
     if (request.is_withdrawn() && request.seal) note_refusing_hosts(ledger, entry, tally);
     return tally;
@@ -294,7 +276,7 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
     // After searches in vain, the planner holds further orders back, whatever space there is.
     if (!has_searched_in_vain) tally.shortage = shortage_of(tally, expected, obstacles);
     if (obstacles.eligible + down < tally.wanted)
-      reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible + down));
+      reasons.push_back(too_few_hosts(request, obstacles.eligible + down));
     if (!request.is_for_all()) obstacles.restarting.append_to(reasons);
     obstacles.full.append_to(reasons);
     obstacles.failed.append_to(reasons);
@@ -310,8 +292,7 @@ std::string explain_unmoved(const Ledger& ledger, const Entry& entry, Time now) 
   const Obstacles obstacles = find_obstacles(ledger, entry, now);
   std::vector<std::string> reasons;
   const std::size_t wanted = request.is_for_all() ? 1 : request.copies;
-  if (obstacles.eligible < wanted)
-    reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible));
+  if (obstacles.eligible < wanted) reasons.push_back(too_few_hosts(request, obstacles.eligible));
   for (const HostNotes* notes :
        {&obstacles.down, &obstacles.full, &obstacles.failed, &obstacles.sourceless})
     notes->append_to(reasons);

@@ -28,18 +28,13 @@ struct Host {
   std::set<RequestId> excess = {};       // copies to move away, since its space has shrunk
   std::set<RequestId> outbox = {};       // Orders to send
 
-  // Version 0.2 neither rehashes a copy on request nor reports an expiry.
-  bool is_legacy() const { return hello.version.empty(); }
   // It is up, and not about to exit.
   bool stays() const { return is_up && hello.role != Role::kStopping; }
   bool is_in_zone_of(const Request& request) const {
     return request.zone.empty() || request.zone == hello.label.zone;
   }
-  bool offers_space_for(const Request& request) const {
-    return hello.space > 0 && is_in_zone_of(request);
-  }
   bool is_eligible_for(const Request& request) const {
-    return offers_space_for(request) && (!request.has_cuts() || reads_cuts(hello.version));
+    return hello.space > 0 && is_in_zone_of(request);
   }
 };
 

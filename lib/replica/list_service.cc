@@ -80,7 +80,7 @@ class ListSession : public agent::PacedSession {
       const auto age = static_cast<std::int64_t>(to_seconds(net::Loop::now() - response.received));
       end.planners.push_back({links_.address_of(session), overview.state_problem,
                               seconds(overview) + age - engine::wall_clock_seconds(),
-                              overview.knows_hosts, overview.enforces});
+                              /*knows_hosts=*/true, overview.enforces});
       end.retired_followers += overview.retired_followers;
       end.running_followers += overview.running_followers;
     }

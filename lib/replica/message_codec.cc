@@ -25,7 +25,6 @@ void message_fields(Fields& fields, Any& message) {
     milliseconds_field(fields, message.grace, kMaxGrace, "grace");
     fields.check(message.grace >= kMinGrace, "grace", "too short");
     fields.number(message.known_hosts, UINT32_MAX, "known_hosts");
-    if (!fields.has_more(2)) return;
     fields.clipped(message.version, kMaxVersionBytes, "version");
     fields.number(message.role, Role::kStopping, "role");
     const bool has_limit = message.max_replicas != kLegacyMaxReplicas;
@@ -36,12 +35,10 @@ void message_fields(Fields& fields, Any& message) {
     request_field(fields, message.request);
     fields.number(message.state, CopyState::kNoSource, "state");
     fields.clipped(message.problem, kMaxProblemBytes, "problem");
-    if (!fields.has_more(2)) return;
     fields.flag(message.has_expired, "has_expired");
     fields.flag(message.is_verified, "is_verified");
   } else if constexpr (std::is_same_v<Type, Pong>) {
     fields.number(message.hosts, UINT32_MAX, "hosts");
-    if (!fields.has_more(5)) return;
     fields.number(message.unix_ms, kMaxUnixMs, "unix_ms");
     fields.number(message.role, Role::kStopping, "role");
     fields.number(message.handover.remaining, UINT32_MAX, "remaining");
@@ -52,18 +49,16 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.verdict, Verdict::kRelease, "verdict");
     fields.flag(message.is_urgent, "is_urgent");
     fields.number(message.complete, UINT32_MAX, "complete");
-    if (fields.has_more(1)) fields.flag(message.verifies, "verifies");
+    fields.flag(message.verifies, "verifies");
   } else if constexpr (std::is_same_v<Type, Submit>) {
     request_field(fields, message.request);
     fields.flag(message.is_awaited, "is_awaited");
-    if (!fields.has_more(2)) return;
     fields.clipped(message.sender, kMaxHostLabelBytes, "sender");
     fields.flag(message.is_last_source, "is_last_source");
   } else if constexpr (std::is_same_v<Type, Query>) {
     fields.number(message.kind, Query::Kind::kPage, "kind");
     fields.id(message.id, "id");
     fields.clipped(message.text, kMaxRequestNameBytes, "text");
-    if (!fields.has_more(2)) return;
     fields.number(message.extra, Query::Extra::kRetire, "extra");
     fields.clipped(message.address, kMaxHostLabelBytes, "address");
     if (!fields.has_more(3, message.seal.has_value())) return;
@@ -90,8 +85,8 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.unix_ms, kMaxUnixMs, "unix_ms");
     fields.flag(message.is_settled, "is_settled");
     fields.flag(message.has_more, "has_more");
-    if (!fields.has_more(4)) return;
-    fields.flag(message.knows_hosts, "knows_hosts");
+    bool knows_hosts = true;  // commands of 0.8.0 require it
+    fields.flag(knows_hosts, "knows_hosts");
     fields.clipped(message.state_problem, kMaxReasonBytes, "state_problem");
     fields.number(message.retired_followers, UINT32_MAX, "retired_followers");
     fields.number(message.running_followers, UINT32_MAX, "running_followers");

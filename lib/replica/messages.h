@@ -5,9 +5,6 @@
 // - planner -> holder: Order at any time; Pong for Synced and Ping
 // - command -> planner: Submit at any time; Query, one at a time
 // - planner -> command: for a Query, each Tally followed by its Locations, HostRows, Overview
-//
-// Version 0.2 knows neither Health and HostRow, nor the fields below "Since 0.3", which then keep
-// their defaults.
 #pragma once
 
 #include <algorithm>
@@ -30,7 +27,7 @@ inline constexpr Duration kMinGrace = std::chrono::seconds(1);
 inline constexpr Duration kMaxGrace = std::chrono::hours(24 * 30);
 // A store has space for 20,000 contents, and the host's own fetches need some of it.
 inline constexpr std::uint32_t kMaxReplicasOfHost = 10'000;
-// The limit of holders and planners up to version 0.6, which do not state it.
+// The limit that a message implies if it states none.
 inline constexpr std::uint32_t kLegacyMaxReplicas = 800;
 
 inline constexpr std::size_t kMaxOperators = 32;
@@ -63,11 +60,10 @@ struct Hello {
   std::uint64_t space = 0;
   Duration grace = kDefaultGrace;  // its copies are replaced once it has been down for this long
   std::uint32_t known_hosts = 0;   // from the last Pong; tells a new planner how many to expect
-  // Since 0.3:
   std::string version = {};
   Role role = Role::kHolder;
-  Operators operators = {};                         // since 0.4
-  std::uint32_t max_replicas = kLegacyMaxReplicas;  // since 0.7
+  Operators operators = {};
+  std::uint32_t max_replicas = kLegacyMaxReplicas;
   bool operator==(const Hello&) const = default;
 };
 
@@ -77,7 +73,7 @@ struct Health {
   std::uint64_t capacity = UINT64_MAX;        // bytes of replicas that its store and disk can take
   std::uint64_t roomy_capacity = UINT64_MAX;  // the same without using the disk reserve
   std::string problem = {};
-  std::uint64_t pinned_bytes = 0;  // of replicas that a pin keeps too; since 0.5
+  std::uint64_t pinned_bytes = 0;  // of replicas that a pin keeps too
   bool operator==(const Health&) const = default;
 };
 
@@ -95,7 +91,6 @@ struct Report {
   RequestPtr request;
   CopyState state = CopyState::kNone;
   std::string problem = {};  // for a purge: why the host still has the data
-  // Since 0.3:
   bool has_expired = false;  // by the host's clock, and by the time that has passed on the host
   bool is_verified = false;  // the response to Order::verifies
 };
@@ -111,7 +106,6 @@ struct Handover {
 
 struct Pong {
   std::uint32_t hosts = 0;
-  // Since 0.3:
   std::uint64_t unix_ms = 0;
   Role role = Role::kHolder;  // the one that `handover` is for
   Handover handover = {};
@@ -125,14 +119,12 @@ struct Order {
   Verdict verdict = Verdict::kNone;
   bool is_urgent = false;      // a command or a stopping host waits for the copy
   std::uint32_t complete = 0;  // copies elsewhere
-  // Since 0.3:
-  bool verifies = false;  // rehash the copy
+  bool verifies = false;       // rehash the copy
 };
 
 struct Submit {
   RequestPtr request;
   bool is_awaited = false;
-  // Since 0.3:
   std::string sender = {};      // its host name, for the log
   bool is_last_source = false;  // existing copies count only once they are rehashed
 };
@@ -146,7 +138,6 @@ struct Query {
   Kind kind = Kind::kById;
   RequestId id = {};
   std::string text = {};
-  // Since 0.3:
   enum class Extra : std::uint8_t {
     kNone,
     kOwners,  // also the other requests for the same content
@@ -155,7 +146,7 @@ struct Query {
   };
   Extra extra = Extra::kNone;
   std::string address = {};  // with kRetire: only the host at this address
-  // Since 0.4, with kRetire:
+  // With kRetire:
   struct Seal {
     std::int64_t unix_time;
     SignerId signer;
@@ -195,24 +186,21 @@ struct HostRow {
   std::uint64_t silent_seconds = 0, free_bytes = UINT64_MAX, space = 0, used = 0;
   std::uint32_t replicas = 0;
   std::string problem = {};
-  bool enforces = false;  // it has a list of operators; since 0.4
-  // That of its Health, less the pinned replicas, whose withdrawal would free nothing. Since 0.5.
+  bool enforces = false;  // it has a list of operators
+  // That of its Health, less the pinned replicas, whose withdrawal would free nothing.
   std::uint64_t capacity = UINT64_MAX;
-  std::uint32_t max_replicas = kLegacyMaxReplicas;  // since 0.7
+  std::uint32_t max_replicas = kLegacyMaxReplicas;
 };
 
 struct Overview {
   std::uint32_t hosts = 0;  // holders that are up
   std::uint64_t space = 0, used = 0;
   std::uint64_t unix_ms = 0;
-  bool is_settled = false;  // the hosts have had the time to report
-  bool has_more = false;    // pages
-  // Since 0.3:
-  bool knows_hosts = false;        // false only in version 0.2
+  bool is_settled = false;         // the hosts have had the time to report
+  bool has_more = false;           // pages
   std::string state_problem = {};  // why its control state is not on disk
   // For kRetire: the host's reports on names that were removed, and those of running followers.
   std::uint32_t retired_followers = 0, running_followers = 0;
-  // Since 0.4:
   Operators operators = {};  // its own, or else those of a host
   bool enforces = false;     // it has its own
   bool is_refused = false;   // a kRetire, for lack of an operator's signature

@@ -261,7 +261,7 @@ void Planner::on_report(HostNumber number, const Report& report) {
       merge(report.request, is_known ? "as " + host.hello.label.text() + " reports" : "");
   if (!is_known) hold(entry, host.hello.grace);
   const bool is_current = *entry.request == *report.request;
-  // Holders up to version 0.4.0 keep a version above Request::kMaxRank.
+  // A holder may have stored a version above Request::kMaxRank.
   const bool is_contested = report.request->supersedes(*entry.request) ||
                             report.request->version > entry.request->version;
   CopyState state = report.state;
@@ -558,7 +558,7 @@ void Planner::order(Entry& entry, HostNumber number, std::optional<Verdict> verd
 void Planner::order_check(Entry& entry, HostNumber number) {
   Copy& copy = entry.copies.at(number);
   const Host& host = ledger_.hosts.at(number);
-  if (copy.state != CopyState::kComplete || !host.is_up || host.is_legacy()) return;
+  if (copy.state != CopyState::kComplete || !host.is_up) return;
   copy.check = Copy::Check::kOrdered;
   order(entry, number);
 }
@@ -652,15 +652,10 @@ void Planner::expire(Entry& entry) {
     expiries_.emplace(request.expires, request.id);
     return;
   }
-  std::size_t voters = 0, agreeing = 0;
-  for (const auto& [number, copy] : entry.copies) {
-    const Host& host = ledger_.hosts.at(number);
-    voters += !host.is_legacy();
-    agreeing += host.is_up && copy.has_expired;
-  }
-  if (clock_.now < entry.short_hold_until || entry.copies.empty() ||
-      (voters > 0 && 2 * agreeing <= voters))
-    return;
+  std::size_t agreeing = 0;
+  for (const auto& [number, copy] : entry.copies)
+    agreeing += ledger_.hosts.at(number).is_up && copy.has_expired;
+  if (clock_.now < entry.short_hold_until || 2 * agreeing <= entry.copies.size()) return;
   merge(std::make_shared<const Request>(request.withdrawn()), "on expiry");
 }
 
@@ -839,7 +834,6 @@ const Operators& Planner::known_operators() const {
 
 Overview Planner::overview() const {
   Overview overview{static_cast<std::uint32_t>(hosts_up_), 0, 0, clock_.unix_ms, is_settled()};
-  overview.knows_hosts = true;
   overview.operators = known_operators();
   overview.enforces = !authority_.operators().empty();
   for (const auto& [number, host] : ledger_.hosts) {

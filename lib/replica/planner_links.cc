@@ -17,7 +17,7 @@ constexpr Duration kTickInterval = std::chrono::milliseconds(250);
 // While no planner has responded, as when a command has just joined the cluster.
 constexpr Duration kSearchInterval = std::chrono::milliseconds(40);
 constexpr Duration kRejoinDelay = std::chrono::milliseconds(500);
-// An owner without a planner may be upgraded.
+// An owner without a planner may get a cluster key.
 constexpr Duration kTrackerRetry = std::chrono::seconds(10);
 constexpr Duration kMemberRetry = std::chrono::minutes(1);
 
@@ -108,7 +108,7 @@ void PlannerLinks::join(const HostPort& where, Link& link) {
   link.stream.emplace(SwarmId::from_bytes(Secret::random().view()).value());
   node::PlaceHandlers handlers;
   handlers.on_open = [this, &where, &link] {
-    on_open(where, link);
+    on_open(link);
     flush();
   };
   handlers.on_message = [this, &where, &link](const tracker::Message& message) {
@@ -140,10 +140,8 @@ void PlannerLinks::end_session(Link& link) {
   if (link.session != 0) client_.on_closed(std::exchange(link.session, 0), net::Loop::now());
 }
 
-void PlannerLinks::on_open(const HostPort& where, Link& link) {
+void PlannerLinks::on_open(Link& link) {
   end_session(link);
-  if (!node_.owner_connections().owner_has(link.place, Ability::kReplicas))
-    return on_refused(where, link, " runs a version of p2p without replicas; upgrade it");
   link.stream = Stream(link.stream->id());
   link.session = next_session_++;
   client_.on_connected(link.session, net::Loop::now());

@@ -59,7 +59,7 @@ class PlannerLinks {
   void join(const HostPort& where, Link& link);
   void leave(Link& link);
   void end_session(Link& link);
-  void on_open(const HostPort& where, Link& link);
+  void on_open(Link& link);
   void on_frame(const HostPort& where, Link& link, const tracker::ReplicaFrame& frame);
   void on_refused(const HostPort& where, Link& link, const std::string& why);
 

@@ -3,8 +3,6 @@
 #include <tuple>
 #include <utility>
 
-#include "absl/strings/numbers.h"
-#include "absl/strings/str_split.h"
 #include "base/fields.h"
 #include "base/limits.h"
 #include "content/link.h"
@@ -141,13 +139,6 @@ Result<Request> Request::decode(ByteView bytes) {
                  "do not fit the request");
   }));
   return request;
-}
-
-bool reads_cuts(std::string_view agent_version) {
-  const std::pair<std::string, std::string> parts = absl::StrSplit(std::string(agent_version), '.');
-  std::pair<int, int> version;
-  return absl::SimpleAtoi(parts.first, &version.first) &&
-         absl::SimpleAtoi(parts.second, &version.second) && version >= std::pair(0, 7);
 }
 
 void request_field(FieldWriter& fields, const RequestPtr& request) {

@@ -72,12 +72,13 @@ struct Request {
   // stands for.
   std::vector<Item> items = {};
   bool is_image = false;
-  std::int64_t resolved = 0;  // of an image: the Unix time at which its name stood for these items
+  // Of an image: the Unix time at which its name stood for these items. A stored request for a
+  // content may have 1 here, which is signed but has no effect.
+  std::int64_t resolved = 0;
   // For display. Empty if an earlier version made the request: for the operator, or before 0.3.0
-  // for a name. Version 0.2 drops it, so comparisons ignore it.
+  // for a name. Comparisons ignore it.
   std::string owner = {};
-  // In a cluster with operators; see replica/authority.h. Version 0.3 drops it, so comparisons
-  // ignore it too.
+  // In a cluster with operators; see replica/authority.h. Comparisons ignore it too.
   struct Seal {
     RequestId base;  // the id that the request would have if an operator had made it
     SignerId signer;
@@ -92,10 +93,6 @@ struct Request {
   std::uint64_t bytes() const;
   // Set if the data is the content of a link, which may have a request of each owner.
   std::optional<ContentId> content() const;
-  // Whether that content is cut at file borders. The mark is kept in `resolved`, which a content
-  // has no other use for: earlier versions sign, store and forward it, unlike an appended element.
-  bool has_cuts() const { return resolved != 0 && content(); }
-  void mark_cuts() { resolved = 1; }
   std::string owner_text() const;
   // For the log: "build (5be1c07a)".
   std::string title() const { return name + " (" + id.short_hex() + ")"; }
@@ -114,9 +111,6 @@ struct Request {
   bool operator==(const Request& other) const;
 };
 using RequestPtr = std::shared_ptr<const Request>;
-
-// Whether an agent of this version, such as "0.6.0", can hold a content with cuts.
-bool reads_cuts(std::string_view agent_version);
 
 // A request inside a message or a file.
 void request_field(FieldWriter& fields, const RequestPtr& request);

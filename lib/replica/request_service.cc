@@ -34,7 +34,6 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
   if (order.link) {
     request.id = request_id(order.link->content);
     request.items = {{order.link->content, order.bytes}};
-    if (order.has_cuts) request.mark_cuts();
     if (!request.is_withdrawn()) request.link = link_for_holders(*order.link, engine);
   }
   for (const ContentId& content : order.stored) {
@@ -42,8 +41,6 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
     if (!item.blob) {
       P2P_ASSIGN(const Link link, engine.link_of(content));
       request.link = link_for_holders(link, engine);
-      P2P_ASSIGN(const bool is_cut, has_cuts(engine, content));
-      if (is_cut) request.mark_cuts();
     }
     if (order.key.empty()) {
       request.id = request_id(content);
@@ -270,8 +267,10 @@ std::unique_ptr<client::Call> start_order(const client::Callee& callee, Replicat
                                         client::Call::OnInterrupt::kForward);
 }
 
-Status check_agent(const client::Client& agent, const char* op) {
-  P2P_TRY(agent.understands({{"op", op}}));
+Status check_agent(const client::Client& agent) {
+  if (agent.is_remote())
+    return usage_error(Cause::kUnsupported,
+                       "this command needs the agent's own socket, not its grant port");
   if (!agent.status().key_hints().empty()) return {};
   return usage_error("replicas need a cluster key, and this host's agent has no --cluster-key");
 }

@@ -28,7 +28,7 @@ Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engin
 std::unique_ptr<client::Call> start_order(const client::Callee& callee, ReplicateOrder order,
                                           client::CallHandlers handlers);
 
-// Fails if the agent is too old for the op, or has no cluster key.
-Status check_agent(const client::Client& agent, const char* op = ReplicateOrder::kOp);
+// Fails for a grant port, and for an agent without a cluster key.
+Status check_agent(const client::Client& agent);
 
 }  // namespace p2p::replica

@@ -318,9 +318,6 @@ Result<Request> Requester::next_version(const Overview& overview) {
     if (!data->items.empty()) request.items = data->items;
     if (!request.is_withdrawn()) request.link = data->link;
   }
-  // A publisher that restores a withdrawn request has no manifest at hand.
-  if (previous_ && previous_->has_cuts() && previous_->content() == request.content())
-    request.mark_cuts();
   if (change_.is_by_operator && request.content() && request.id == request_id(*request.content()))
     request.owner = "operator";
   if (has_own_id && change_.is_by_operator) request.owner = "a user on " + change_.sender;
@@ -438,7 +435,8 @@ void Requester::follow(const Answer& answer, Time now) {
                   change_.signer
                       ? "a tracker or member has refused the signature; give all the same "
                         "--operators"
-                      : "the cluster has operators, and this command cannot sign; upgrade it")
+                      : "the cluster has operators, and this command has no key to sign with; pass "
+                        "--operator-key")
             : limit_error("the cluster has reached its limit of ", kMaxRequests,
                           " replica requests; ", kHowToWithdraw)));
   }

@@ -32,7 +32,7 @@ struct Change {
   // A release is published only with all its copies, so its lease lasts until they exist.
   bool needs_all = false;
   std::string sender = {};      // this host's name
-  bool is_by_operator = false;  // a command of an earlier version may be a publisher instead
+  bool is_by_operator = false;  // not by a publisher
   bool is_seed = false;         // its user may not know that others have requested the data too
   std::optional<Signer> signer = std::nullopt;      // used if the cluster has operators
   std::optional<Signer> own_signer = std::nullopt;  // see agent::ReplicateRequest

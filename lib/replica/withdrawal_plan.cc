@@ -48,11 +48,9 @@ std::optional<std::vector<std::string>> plan_withdrawals(const SpaceListing& lis
                                                          const WantedCopies& wanted,
                                                          std::vector<std::string> spare) {
   std::map<std::pair<std::string, std::string>, HostCopies> hosts;  // by name and address
-  for (const ListedHost& host : listing.hosts) {
-    if (wanted.has_cuts && !reads_cuts(host.version)) continue;
+  for (const ListedHost& host : listing.hosts)
     if (host.state == "up" && host.space_bytes > 0)
       hosts.try_emplace({host.name, host.address}, HostCopies{host});
-  }
   for (const agent::ListedRequest& request : listing.requests)
     for (const auto& holder : request.hosts)
       if (const auto host = hosts.find({holder.name, holder.address});

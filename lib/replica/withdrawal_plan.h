@@ -11,7 +11,7 @@ namespace p2p::replica {
 
 // The event "host" of the op "hosts". `p2p hosts` shows only the keys of its base.
 struct ListedHost : agent::ListedAgent {
-  std::optional<std::uint64_t> capacity_bytes = {};  // see Health; unknown before version 0.5
+  std::optional<std::uint64_t> capacity_bytes = {};  // see Health
   friend void json_fields(auto& f, ListedHost& r) {
     json_fields(f, static_cast<agent::ListedAgent&>(r));
     P2P_KEYS(kOptional, capacity_bytes);
@@ -29,7 +29,6 @@ struct WantedCopies {
   std::string content;  // its id in hex
   std::uint64_t bytes = 0;
   std::uint32_t copies = 0;  // or kAllHosts
-  bool has_cuts = false;
 };
 
 // Returns the ids among `spare` whose withdrawal gives enough hosts the space for one copy each.

@@ -1,6 +1,7 @@
 p2p_test(release
   canary_test.cc
   deployment_test.cc
+  folder_migration_test.cc
   follower_test.cc
   host_health_test.cc
   kept_release_test.cc

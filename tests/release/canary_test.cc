@@ -1,6 +1,7 @@
 #include <catch2/catch.hpp>
 #include <set>
 
+#include "base/fields.h"
 #include "base/random.h"
 #include "release/fleet_view.h"
 #include "release/host_report.h"
@@ -25,16 +26,15 @@ std::vector<HostReport> fleet_of(std::uint32_t hosts) {
 std::set<HostId> drawn(const std::vector<HostReport>& fleet, std::uint16_t permille,
                        std::uint8_t release) {
   CanaryStage stage{permille, "", kBakeSeconds};
-  stage.draw(fleet, content(release), {});
+  stage.draw(fleet, {});
   std::set<HostId> canaries;
   for (const HostReport& host : fleet)
     if (stage.includes(host.host, content(release), "")) canaries.insert(host.host);
   return canaries;
 }
 
-ReleaseState newest_state(const FleetView& fleet, const ReleaseList& list, Time now = {},
-                          std::int64_t unix_time = 0) {
-  return fleet.assess(list, now, unix_time).newest()->state;
+ReleaseState newest_state(const FleetView& fleet, const ReleaseList& list, Time now = {}) {
+  return fleet.assess(list, now).newest()->state;
 }
 
 }  // namespace
@@ -48,19 +48,13 @@ TEST_CASE("a share has exactly its hosts, at least one, and the same for each re
   }
 }
 
-TEST_CASE(
-    "earlier canaries are drawn first, and followers of 95243c0 only if there are no others") {
+TEST_CASE("earlier canaries are drawn first") {
   std::vector<HostReport> fleet = fleet_of(10);
   for (HostReport& host : fleet) {
     host.last_canary = 1;
     CHECK(drawn(fleet, 100, 1) == std::set{host.host});
     host.last_canary = 0;
   }
-  for (HostReport& host : fleet)
-    host = {{SignerId{{static_cast<std::uint8_t>(host.host.machine)}}}};
-  CHECK(drawn(fleet, 300, 1).size() == 3);
-  fleet[4] = {{fleet[4].host.key, 7}};
-  CHECK(drawn(fleet, 300, 1) == std::set{fleet[4].host});
 }
 
 TEST_CASE("a stage passes when nine tenths of the drawn canaries report the whole bake time") {
@@ -90,22 +84,6 @@ TEST_CASE("reports on another release with the same number do not count") {
   CHECK(newest_state(fleet, list) == ReleaseState::kCanary);
 }
 
-TEST_CASE(
-    "a canary of 95243c0 is watched for the bake time, and its finished rollout is recognised") {
-  const ReleaseList list = list_of("pc");
-  FleetView fleet;
-  fleet.add({{SignerId{{2}}}, "old", 2, State::kCurrent}, {});
-  CHECK(newest_state(fleet, list, Time() + 59s, 59) == ReleaseState::kCanary);
-  CHECK(newest_state(fleet, list, Time() + 60s) == ReleaseState::kPromoted);
-  CHECK(newest_state(fleet, list, {}, 62) == ReleaseState::kPromoted);
-  fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});
-  CHECK(newest_state(fleet, list, {}, 62) == ReleaseState::kCanary);
-  // An upgraded follower is the same host.
-  fleet.add({{SignerId{{3}}, 5}, "new", 2, State::kWaiting}, {});
-  fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});
-  CHECK(fleet.hosts().size() == 2);
-}
-
 TEST_CASE("a promoted release has failed when it fails on most hosts") {
   const ReleaseList list = list_of("pp");
   FleetView fleet;
@@ -113,7 +91,7 @@ TEST_CASE("a promoted release has failed when it fails on most hosts") {
   fleet.add(report_on(*list.newest(), 2, State::kCurrent), {});
   CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
   fleet.add(report_on(*list.newest(), 3, State::kFailed), {});
-  CHECK(fleet.assess(list, {}, 0).last_good()->number == 1);
+  CHECK(fleet.assess(list, {}).last_good()->number == 1);
 }
 
 TEST_CASE("a silent host is evidence only if it died while it started the release") {
@@ -244,7 +222,7 @@ TEST_CASE("the probation counts from when most hosts were healthy, whatever host
 TEST_CASE("waves have their cumulative shares, and the largest plan fits into a record") {
   std::vector<HostReport> fleet = fleet_of(200);
   CanaryStage plan{50, "", kBakeSeconds};
-  plan.draw(fleet, content(1), {});
+  plan.draw(fleet, {});
   plan.draw_waves(fleet, content(1), {51, 250, 500});
   std::map<int, int> sizes;
   for (const HostReport& host : fleet) ++sizes[plan.stage_of(host.host, content(1), "")];
@@ -300,6 +278,29 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   given.outcome.struck.clear();
   CHECK(HostReport::open(given.seal(key, secret), secret)->why.size() == kMaxWhyBytes);
   CHECK(HostReport::open(given.seal(key, secret), secret)->output.ends_with("end"));
+}
+
+TEST_CASE("an outcome that an owner has stored from a follower of 0.3 stays readable") {
+  const Bytes stored = FieldWriter::encode([](FieldWriter& fields) {
+    const auto zeros = [&](int count) {
+      for (int i = 0; i < count; ++i) fields.numbers("", 0u);
+    };
+    const std::string text;
+    fields.record("", [&] {
+      fields.id(SignerId{{1}}, "host");
+      fields.clipped(text, 1, "name");
+      zeros(3);
+      fields.clipped(text, 1, "why");
+      zeros(1);
+      fields.record("details", [&] {
+        fields.numbers("machine", 5u);
+        zeros(8);
+        fields.clipped(text, 1, "output");
+        fields.numbers("outcome", 77u, kFleetStage, 0u, 0u);
+      });
+    });
+  });
+  CHECK(HostReport::decode(stored).value().outcome == StageOutcome{77, kFleetStage});
 }
 
 TEST_CASE("damaged reports and memories are refused, or are read again as they were written") {

@@ -83,13 +83,13 @@ TEST_CASE_METHOD(CheckedHost, "only a broken host loses a finished bake time") {
   CHECK(seconds_healthy() == expected);
 }
 
-TEST_CASE_METHOD(CheckedHost, "healthy time includes earlier uptime, but not a freeze") {
+TEST_CASE_METHOD(CheckedHost, "healthy time does not include a freeze") {
   health.on_resumed(now);
   CHECK_FALSE(health.last_healthy());
 
-  health.mark_healthy(now, std::chrono::seconds(60));
+  health.mark_healthy(now);
   check("++");
-  CHECK(seconds_healthy() == 62);
+  CHECK(seconds_healthy() == 2);
 
   health.on_resumed(now);
   check("+");

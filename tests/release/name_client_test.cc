@@ -53,9 +53,10 @@ class LyingTracker {
     if (!std::holds_alternative<net::Received>(event.what)) return;
     follower_ = event.connection;
     const auto& message = std::get<tracker::Message>(std::get<net::Received>(event.what).message);
-    if (std::holds_alternative<tracker::ReportsRequest>(message)) {
-      tracker::Reports page{name_, {}};
-      page.reports.resize(tracker::kReportsInMessage, {PeerId{{1}}, Bytes(1)});
+    if (const auto* request = std::get_if<tracker::ReportsRequest>(&message)) {
+      tracker::Reports page = tracker::NameTable().reports(*request, {});
+      if (page.reports.empty())
+        page.reports.resize(tracker::kReportsInMessage, {PeerId{{1}}, Bytes(1)});
       return transport_.send(follower_, tracker::Message(page));
     }
     transport_.send(follower_,

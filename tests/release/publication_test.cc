@@ -26,16 +26,14 @@ struct Job {
              Random(1), {}) {}
 
   // Runs until the next write or the end. The owner started `uptime` before this job.
-  std::optional<WriteRecord> next_write(std::optional<Duration> uptime = 1h) {
+  std::optional<WriteRecord> next_write(Duration uptime = 1h) {
     while (!result) {
       while (auto action = core.poll_action()) {
         if (auto* write = std::get_if<WriteRecord>(&*action)) return *write;
         if (auto* end = std::get_if<PublicationEnd>(&*action)) result = end->result;
         if (auto* notice = std::get_if<PublicationNotice>(&*action)) notices += notice->text;
         if (std::holds_alternative<PollOwners>(*action))
-          core.on_poll_end({reaches_all, uptime ? std::optional(*uptime + (now - Time())) : uptime,
-                            tracker::RolloutStatus()},
-                           now);
+          core.on_poll_end({reaches_all, uptime + (now - Time())}, now);
       }
       if (!result) core.on_timeout(now = core.next_timeout());
     }
@@ -60,13 +58,12 @@ RolloutProgress poll(RolloutObserver& observer, const std::vector<HostReport>& r
 }  // namespace
 
 TEST_CASE("a publisher waits for the hosts of a restarted owner, unless its key is new") {
-  const auto wait_of = [](std::int64_t key_age_ms, std::optional<Duration> uptime) {
+  const auto wait_of = [](std::int64_t key_age_ms, Duration uptime) {
     Job job(publishing(1), key_age_ms);
     REQUIRE(job.next_write(uptime));
     return job.now - Time();
   };
   CHECK(wait_of(kUnixMs, 1s) == kReconnectTime - 1s);
-  CHECK(wait_of(kUnixMs, std::nullopt) == kReconnectTime);
   CHECK(wait_of(kUnixMs, 1h) == kSharedStoreDelay);
   CHECK(wait_of(100, 0s) < 1s);
 }
@@ -229,7 +226,7 @@ TEST_CASE("hosts that are replaced during an outage do not keep a release failed
   FleetView during, after;
   for (const std::uint32_t number : {1, 2, 3}) {
     HostReport host = report_on(release, number, FollowerState::kFailed);
-    host.was_healthy = was_healthy;
+    host.age = host.was_healthy = was_healthy;
     during.add(host, {});
   }
   after.add_outcome({release.attempt(), kFleetStage, during.tally(list, {}).needed});
@@ -327,7 +324,7 @@ TEST_CASE("a wait ends without the hosts that are down, but not without any host
       poll(observer, {silent, other, report_on(*list.newest(), 3, FollowerState::kCurrent)}, now);
   CHECK(progress.outcome == RolloutProgress::Outcome::kRolledOut);
   CHECK(progress.down.size() == 1);
-  observer.on_releases(list_of("ppp"), now);
+  observer.on_releases(list_of("ppp"));
   CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kSuperseded);
 }
 
@@ -344,24 +341,6 @@ TEST_CASE("a wait counts the hosts that only earlier owners have heard of") {
   CHECK(outcome_at(4000) == RolloutProgress::Outcome::kRunning);
   ++list.releases[1].promotions;
   CHECK(outcome_at(4000) == RolloutProgress::Outcome::kRolledOut);
-}
-
-TEST_CASE("a wait goes on for a live follower of 0.2.0 that cannot see the waves pass") {
-  ReleaseList list = list_of("pc", 1);
-  list.releases.back().canary->waves.emplace_back();
-  const Release& release = *list.newest();
-  RolloutObserver observer(list, release, {});
-  HostReport old = report_on(release, 2, FollowerState::kWaiting);
-  old.version = FollowerVersion::k0_2;
-  for (Time now{}; now < Time() + 3 * kReactionTime; now += 1s) {
-    HostReport canary = report_on(release, 1, FollowerState::kCurrent, kBakeSeconds);
-    canary.outcome.stage = kFleetStage;
-    observer.on_report(canary, now);
-    observer.on_report(old, now);
-    const RolloutProgress progress = observer.on_poll_end({true, 1h}, now, 0);
-    REQUIRE(progress.release.state == ReleaseState::kPromoted);
-    REQUIRE(progress.outcome == RolloutProgress::Outcome::kRunning);
-  }
 }
 
 TEST_CASE("a wait gives added hosts that fail the probation to recover") {

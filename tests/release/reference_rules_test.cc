@@ -13,12 +13,12 @@ using Pins = std::map<std::string, std::uint64_t>;
 
 // "pin N", "unpin" or "none".
 std::string pin_decision(const ReferenceRules& rules, const ReleaseList& after, std::uint8_t number,
-                         const Pins& pins, bool knows_owners = true) {
+                         const Pins& pins) {
   engine::ListedContent stored;
   stored.id = fixtures::content(number).hex();
   stored.state = "complete";
   stored.pins = pins;
-  const auto change = rules.pin_change(stored, after, knows_owners);
+  const auto change = rules.pin_change(stored, after);
   if (!change) return "none";
   CHECK(change->owner == kAppOwner);
   return change->pinned ? "pin " + std::to_string(change->release) : "unpin";
@@ -59,8 +59,6 @@ TEST_CASE("a name adopts the pins of earlier versions only for releases that wer
   CHECK(pin_decision(rules, after, 3, legacy) == "pin 3");
   CHECK(pin_decision(rules, after, 2, legacy) == "unpin");
   CHECK(pin_decision(rules, after, 1, legacy) == "none");
-  CHECK(pin_decision(rules, after, 2, {}, false) == "unpin");
-  CHECK(pin_decision(rules, after, 1, {}, false) == "none");
 }
 
 TEST_CASE("a rollback pins a restored release again, unless it has replicas") {

@@ -46,6 +46,7 @@ inline HostReport report_on(const Release& release, std::uint32_t host, Follower
   report.is_canary = release.canary && state != FollowerState::kWaiting;
   report.healthy_seconds = healthy_seconds;
   report.was_healthy = state == FollowerState::kCurrent;
+  report.age = report.was_healthy ? healthy_seconds + 1 : 0;
   report.runs = release.number - (state == FollowerState::kWaiting);
   return report;
 }

@@ -31,9 +31,8 @@ struct Host {
       if (const auto* save = std::get_if<SaveMemory>(&*action)) memory = save->memory;
       if (const auto* poll = std::get_if<PollReports>(&*action); poll && sample) {
         for (const HostReport& report : *sample) core.on_report(report, now);
-        OwnersPoll end;
-        if (gets_turns) end.status = {.serial = sent.mark.turn.serial, .is_settled = true};
-        core.on_reports_end(end, now);
+        const std::uint32_t serial = gets_turns ? sent.mark.turn.serial : 0;
+        core.on_reports_end({.status = {.serial = serial, .is_settled = true}}, now);
       }
       has_switched |= std::holds_alternative<SwitchRelease>(*action);
       if (const auto* check = std::get_if<RunCheck>(&*action)) {
@@ -374,7 +373,7 @@ TEST_CASE("a host is not downgraded by a record that continues an older history"
 TEST_CASE("if no host was there for the draw, one that finds no canary volunteers") {
   ReleaseList list = list_of("c");
   CanaryStage& stage = list.releases.back().canary.emplace(CanaryStage{10, "", kBakeSeconds});
-  stage.draw({}, content(1), {});
+  stage.draw({}, {});
   Host first, second("rack-2");
   for (Host* host : {&first, &second}) CHECK(host->take(list) == 0);
   CHECK(first.hear(second.sent.report) == 1);
@@ -520,7 +519,8 @@ TEST_CASE("hosts that are down try a limited release one at a time, until it is 
   CHECK(host.take(list) == 3);
   host.core.on_staged(host.now);
   host.wait(20s);
-  host.core.on_reports_end({}, host.now);  // of a poll that a later one has replaced
+  host.core.on_reports_end({.status = {.is_settled = true}},
+                           host.now);  // of a poll that a later one has replaced
   host.installs();
   CHECK_FALSE(host.has_switched);
   host.hear(report_on(*list.newest(), 1, FollowerState::kCurrent));
@@ -566,7 +566,7 @@ TEST_CASE("a release whose checks only ever flap has never been healthy") {
   CHECK(host.sent.report.is_unsteady());
   FleetView fleet;
   fleet.add(host.sent.report, host.now);
-  CHECK(fleet.assess(list, host.now, 0).last_good()->number == 1);
+  CHECK(fleet.assess(list, host.now).last_good()->number == 1);
 }
 
 TEST_CASE("a canary that has broken all hosts gets a limited rollback or fix first") {
@@ -579,7 +579,7 @@ TEST_CASE("a canary that has broken all hosts gets a limited rollback or fix fir
     HostReport other =
         report_on(next, number, is_rollback ? FollowerState::kFailed : FollowerState::kWaiting);
     other.runs = is_rollback ? 3 : 1;
-    other.was_healthy = is_rollback;
+    other.age = other.was_healthy = is_rollback;
     other.is_failing = !is_rollback;
     fleet.add(other, {});
   }
@@ -645,7 +645,7 @@ TEST_CASE("a hotfix's canary is not the last healthy host") {
     live.push_back(report_on(*list.newest(), host,
                              host == healthy ? FollowerState::kCurrent : FollowerState::kFailed));
   CanaryStage stage{250, ""};
-  stage.draw(live, content(3), {});
+  stage.draw(live, {});
   CHECK(stage.canaries == 1);
   CHECK_FALSE(stage.includes(host_id(healthy), content(3), ""));
 }

@@ -38,8 +38,7 @@ Message random_replica_message(Random& random) {
       Query{Query::Kind::kByText, request->id, text},
       Tally{request, count(), count(), count(), count(), count(), Shortage::kNoSpace, text},
       Location{{text, text, "zone"}, CopyState::kComplete, true, text},
-      Overview{count(), random.next(), random.next(), count(), true, true, true, text, count(),
-               count()},
+      Overview{count(), random.next(), random.next(), count(), true, true, text, count(), count()},
       Pong{count(), count(), Role::kStopping, {count(), count(), text}},
       Query{Query::Kind::kById, {}, text, Query::Extra::kRetire, text},
       Health{random.next(), random.next(), random.next(), text, random.next()},
@@ -104,12 +103,11 @@ TEST_CASE("a truncated replica message is refused, and a changed one has one enc
 
 TEST_CASE("messages and fields of a later version are skipped") {
   CHECK_FALSE(decode(Bytes{0x92, 99, 7}).value().has_value());
-  CHECK(std::get<Pong>(**decode(Bytes{0x93, 5, 12, 0xc3})).hosts == 12);
   CHECK(encode(Pong{12}) == Bytes{0x97, 5, 12, 0, 0, 0, 0, 0xa0});
   CHECK(std::get<Pong>(**decode(Bytes{0x98, 5, 12, 7, 0, 0, 0, 0xa0, 0xc3})).unix_ms == 7);
 }
 
-TEST_CASE("a request is the same without its owner, which version 0.2 drops") {
+TEST_CASE("a request is the same without its owner") {
   Request plain = content_request(1, 2);
   plain.id = request_id(*plain.content(), "key");
   Request owned = plain;
@@ -185,19 +183,10 @@ TEST_CASE("the replica file comes back, and any damage is noticed") {
   }
 }
 
-TEST_CASE("the mark of cuts adds no element that an earlier version would drop") {
-  const Request plain = content_request(1, 2);
-  Request marked = plain;
-  marked.mark_cuts();
-  CHECK(marked.encode().size() == plain.encode().size());
-  CHECK(Request::decode(marked.encode())->has_cuts());
-  CHECK_FALSE(Request::decode(plain.encode())->has_cuts());
-  CHECK_FALSE(Request::decode(image_request(1).encode())->has_cuts());
-}
-
-TEST_CASE("agents read cuts from version 0.7 on") {
-  for (const char* version : {"0.7.0", "0.10.1", "1.0.0"}) CHECK(reads_cuts(version));
-  for (const char* version : {"", "0.6.9", "7", "a.b"}) CHECK_FALSE(reads_cuts(version));
+TEST_CASE("a stored request keeps the mark that 0.8.0 has signed for a content with cuts") {
+  Request marked = content_request(1, 2);
+  marked.resolved = 1;
+  CHECK(Request::decode(marked.encode())->resolved == 1);
 }
 
 TEST_CASE("a host's limit of replicas is sent also without the optional elements before it") {

@@ -69,18 +69,6 @@ struct TestPlanner {
   int checks = 0;
 };
 
-Hello hello_of_version(std::uint64_t number, std::string version) {
-  Hello made = hello(number);
-  made.version = std::move(version);
-  return made;
-}
-
-RequestPtr request_with_cuts(std::uint32_t copies) {
-  Request request = content_request(1, copies);
-  request.mark_cuts();
-  return shared(request);
-}
-
 }  // namespace
 
 TEST_CASE(
@@ -354,69 +342,18 @@ TEST_CASE("a session that breaks the order of messages is closed") {
   CHECK_FALSE(test.planner.on_message(3, Query(), test.clock));
 }
 
-TEST_CASE("a content with cuts reaches an earlier agent only after its upgrade") {
+TEST_CASE("a planner keeps to a holder's limit of replicas") {
   TestPlanner test;
-  test.join(1, hello_of_version(1, "0.7.0"));
-  test.join(2, hello_of_version(2, "0.6.0"));
-  CHECK(test.place(shared(content_request(2, 2))) == Sessions{1, 2});
-
-  const RequestPtr request = request_with_cuts(GENERATE(2u, kAllHosts));
-  CHECK(test.place(request) == Sessions{1});
-  const Tally tally = *test.tally(request->id);
-  CHECK(tally.shortage == (request->is_for_all() ? Shortage::kNone : Shortage::kNoSpace));
-  CHECK_THAT(tally.reason, Catch::EndsWith("needs p2p 0.7.0; upgrade host2 (10.0.0.1:7947)"));
-
-  test.leave(2);
-  test.join(2, hello_of_version(2, "0.7.0"));
-  test.run(1s);
-  CHECK(test.tally(request->id)->fetching == 1);
-}
-
-TEST_CASE("a restarted planner learns of cuts from a witness that cannot read them") {
-  TestPlanner test;
-  const RequestPtr request = request_with_cuts(GENERATE(1u, kAllHosts));
-  test.join(1, hello_of_version(1, "0.6.0"), {{request}});
-  CHECK(test.run(kDefaultGrace + 1s).empty());
-  CHECK(test.tally(request->id)->shortage == Shortage::kNoSpace);
-  CHECK_THAT(test.tally(request->id)->reason, Catch::Contains("upgrade host1"));
-}
-
-TEST_CASE("a draining host keeps a content with cuts that no other agent can read") {
-  TestPlanner test;
-  Hello holder = hello_of_version(1, "0.7.0");
-  test.join(1, holder);
-  test.join(2, hello_of_version(2, "0.6.0"));
-  test.place(request_with_cuts(1));
-
-  holder.role = Role::kDraining;
-  holder.space = 0;
-  test.send(1, holder);
-  CHECK(test.run(1min, Verdict::kRelease).empty());
-  test.send(1, Ping());
-  const Handover handover = std::get<Pong>(*test.planner.poll(1)).handover;
-  CHECK(handover.remaining == 1);
-  CHECK(handover.moving == 0);
-  CHECK_THAT(handover.reason, Catch::Contains("upgrade host2"));
-}
-
-TEST_CASE("a planner keeps to the limit of a released holder until that is upgraded") {
-  TestPlanner test;
-  Hello released = hello(1);
-  released.max_replicas = kLegacyMaxReplicas;
-  std::vector<Report> copies(kLegacyMaxReplicas);
+  Hello limited = hello(1);
+  limited.max_replicas = 3;
+  std::vector<Report> copies(limited.max_replicas);
   for (std::size_t i = 0; i < copies.size(); ++i)
     copies[i] = {shared(content_request(i, 1, 0)), CopyState::kComplete};
-  test.join(1, released, copies);
+  test.join(1, limited, copies);
 
   const RequestPtr next = shared(content_request(copies.size(), 1, 0));
   CHECK(test.place(next).empty());
-  CHECK_THAT(test.tally(next->id)->reason,
-             Catch::Contains("limit of 800 replicas (upgrade it, or "));
-
-  test.leave(1);
-  test.join(2, hello(1), copies);
-  CHECK(test.run(1s) == Sessions{2});
-  CHECK(test.planner.hosts().at(0).max_replicas == kMaxReplicasOfHost);
+  CHECK_THAT(test.tally(next->id)->reason, Catch::Contains("limit of 3 replicas"));
 }
 
 TEST_CASE("requests that lack only witnesses are planned again for a new host, not for new space") {

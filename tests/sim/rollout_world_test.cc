@@ -16,7 +16,7 @@ TEST_CASE("random rollout histories keep the invariants") {
   }
   for (const std::uint64_t count :
        {counts.rewrites, counts.passed_stages, counts.rolled_out, counts.failed_rollouts,
-        counts.limited_switches, counts.failed_preparations})
+        counts.limited_switches, counts.failed_preparations, counts.migrations})
     CHECK(count > 20);
 }
 

@@ -53,8 +53,8 @@ Result<NameLink> read_name_link(const std::string& argument) {
 
 Result<release::OpenSession> name_sessions(const NetworkOptions& options,
                                            const std::optional<client::Client>& agent) {
-  if (agent && release::serves_names(*agent)) return release::sessions_through(*agent);
-  if (agent) net::log_info("looking up the name without the agent: it is too old for names");
+  if (agent && !agent->is_remote()) return release::sessions_through(*agent);
+  if (agent) net::log_info("looking up the name without the agent: its grant port serves no names");
   return direct_sessions(options);
 }
 
@@ -63,7 +63,7 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
                                         Duration timeout) {
   P2P_ASSIGN(release::OpenSession open, name_sessions(options, agent));
   release::OpenSession fallback;
-  if (agent && release::serves_names(*agent) && !demands_agent(options.agent))
+  if (agent && !agent->is_remote() && !demands_agent(options.agent))
     if (auto direct = direct_sessions(options)) fallback = *std::move(direct);
   const bool has_key =
       !options.cluster_key.empty() || (agent && !agent->status().key_hints().empty());

@@ -56,15 +56,10 @@ void add_operator_key_option(CommandSpec& command, NetworkOptions& options) {
       ->group(FlagGroup::kReplicas);
 }
 
-Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options,
-                   const std::optional<client::Client>& agent) {
-  if (agent && !agent->understands(agent::ReplicateRequest{.signer = "any"})) return {};
+Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options) {
   const auto set = [&](const Secret& signer, const std::optional<Secret>& own) {
     order.signer = signer.reveal();
-    if (own && agent && !agent->understands(agent::ReplicateRequest{.own_signer = "any"}))
-      net::log_warn("this key signs with the id of the key that it replaces; upgrade the agent");
-    else if (own)
-      order.own_signer = own->reveal();
+    if (own) order.own_signer = own->reveal();
     return Status();
   };
   if (options.signer) return set(*options.signer, options.own_signer);

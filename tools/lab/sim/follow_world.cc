@@ -220,7 +220,10 @@ void FollowWorld::hear(std::size_t number, const tracker::Reports& reports, std:
              tracker::ReportsRequest{name_.swarm(), reports.reports.back().follower,
                                      host.scope == FleetView::Scope::kCanaries});
   else
-    host.core->on_reports_end({}, now_);
+    host.core->on_reports_end(
+        {.status = {.followers = static_cast<std::uint32_t>(hosts_.size() - 1),
+                    .is_settled = true}},
+        now_);
 }
 
 void FollowWorld::drain_owner(std::size_t number) {

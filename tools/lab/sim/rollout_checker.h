@@ -75,7 +75,7 @@ class RolloutChecker {
   void on_fault(const std::vector<const ReleaseList*>& reachable);
   // Hosts could not fetch, or one went down while it started a release.
   void on_cause_to_fail() { had_cause_to_fail_ = true; }
-  // The invariants assume one history, and this version on all sides.
+  // The invariants assume one history.
   void suspend() { is_suspended_ = true; }
   bool is_suspended() const { return is_suspended_; }
 

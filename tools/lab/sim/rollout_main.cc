@@ -76,8 +76,8 @@ int main(int argc, char** argv) {
               << counts.faults << " faults, " << counts.switches << " switches, "
               << counts.passed_stages << " times a host saw a canary stage pass\n"
               << counts.limited_switches << " switches under --max-unavailable, " << counts.forks
-              << " forks seen, " << counts.upgrades << " upgrades, " << counts.failed_preparations
-              << " failures of --before\n"
+              << " forks seen, " << counts.migrations << " migrated folders, "
+              << counts.failed_preparations << " failures of --before\n"
               << "--wait: " << counts.rolled_out << " rolled out, " << counts.failed_rollouts
               << " failed\n";
   return violations == 0 ? 0 : 1;

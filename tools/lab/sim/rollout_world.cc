@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "release/earlier_versions.h"
 
 namespace p2p::sim {
 namespace {
@@ -20,13 +21,6 @@ constexpr Duration kSettleLimit = 20min;
 
 // An owner closes the connection of a host that has lost power after this time.
 constexpr Duration kHalfOpenTime = 150s;
-
-enum class Version { k95243c0, k724bd89, kNew };
-
-ReleaseList as_version(ReleaseList list, Version version) {
-  if (version != Version::kNew) list.origin.reset();
-  return ReleaseList::decode(list.encode()).value();
-}
 
 PeerId peer_of(std::size_t client) {
   PeerId id;
@@ -44,7 +38,7 @@ class RolloutWorld final : public ScriptedFleet {
       : RolloutWorld(seed, own_counts_, trace) {
     owners_.resize(owners);
     is_scripted_ = true;
-    is_mixed_ = has_faults_ = false;
+    has_faults_ = false;
     checker_.suspend();
   }
 
@@ -132,8 +126,6 @@ class RolloutWorld final : public ScriptedFleet {
     Time switched_at{};
     Time partition_until = Time::min();
     Release staged;
-    Version version = Version::kNew;
-    std::optional<Duration> legacy_uptime;
     Time boots_until = Time::min();
     bool passes_next_check = false, fails_next_command = false;
     bool has_passed_check = false;   // on its current release
@@ -156,7 +148,6 @@ class RolloutWorld final : public ScriptedFleet {
   struct Machine {
     RecordPtr record;
     std::int64_t clock_ahead_ms = 0;
-    Version version = Version::kNew;
   };
   struct Event {
     Time at;
@@ -229,7 +220,8 @@ class RolloutWorld final : public ScriptedFleet {
 
   void add_host(bool rolls_back, bool is_broken);
   void add_any_host(bool is_broken = false) { add_host(random_.chance(0.3), is_broken); }
-  void upgrade(std::size_t host);
+  void start_from_old_folders();
+  void migrate(std::size_t host);
   void take_record(std::size_t host);
   void send_report(std::size_t host, SendReport action);
   void run_command(std::size_t host);
@@ -283,8 +275,8 @@ class RolloutWorld final : public ScriptedFleet {
   std::array<Machine, 3> machines_;
   std::uint64_t key_serial_ = 1;
   bool had_disk_loss_ = false;
-  bool has_started_over_ = false;
-  bool is_mixed_ = random_.chance(0.15);  // some followers and publishers have earlier versions
+  bool has_old_folders_ = random_.chance(0.15);
+  bool signs_old_lists_ = false;
   double waves_share_ = random_.chance(0.5) ? 0.5 : 0;
   std::vector<ContentId> contents_;
   std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
@@ -412,7 +404,7 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
   struct Round {
     Reports reports;
     std::size_t responses = 0;
-    OwnersPoll end{false, Duration::max(), {}, Duration()};
+    std::optional<OwnersPoll> end;
   };
   const auto round = std::make_shared<Round>();
   for (std::size_t owner = 0; owner < owners_.size(); ++owner)
@@ -428,9 +420,7 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
         round->reports.emplace_back(stored.report, lease_of(one, from));
         --left;
       }
-      round->end.uptime = std::min(*round->end.uptime, now_ - one.up_since);
-      round->end.longest_uptime = std::max(*round->end.longest_uptime, now_ - one.up_since);
-      round->end.merge(one.board.status(peer_of(client), now_));
+      add_response(round->end, now_ - one.up_since, one.board.status(peer_of(client), now_));
       send(client, owner, [round] { ++round->responses; });
     });
   after(2 * clients_[client].latency + 1us,
@@ -438,7 +428,7 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
           if (!clients_[client].is_alive || clients_[client].polls != number) return;
           if (round->responses == 0) return on_end(std::nullopt);
           for (const auto& [report, lease] : round->reports) on_report(report->report, lease);
-          round->end.is_complete = round->responses == owners_.size();
+          round->end->is_complete = round->responses == owners_.size();
           on_end(round->end);
         });
 }
@@ -473,9 +463,7 @@ void RolloutWorld::add_host(bool rolls_back, bool is_broken) {
   host.keep = 1 + random_.below(3);
   if (is_scripted_ || random_.chance(0.3)) host.check_interval = 5s;
   facts.is_broken = is_broken;
-  if (is_mixed_) host.version = static_cast<Version>(random_.below(3));
-  if (!facts_.empty() && !is_mixed_ && !is_scripted_ &&
-      random_.chance(0.3)) {  // a clone of another host's disk
+  if (!facts_.empty() && !is_scripted_ && random_.chance(0.3)) {  // a clone of another host's disk
     const std::size_t original = random_.below(facts_.size());
     facts.id.key = facts_[original].id.key;
     facts.memory = facts_[original].memory;
@@ -491,45 +479,53 @@ void RolloutWorld::add_host(bool rolls_back, bool is_broken) {
   start_host(hosts_.size() - 1);
 }
 
-void RolloutWorld::upgrade(std::size_t number) {
-  Host& host = hosts_[number];
-  if (host.version == Version::kNew || !facts_[number].is_up()) return;
-  note("host ", number, " is upgraded");
-  ++counts_.upgrades;
-  stop_host(number, true, any_time(5s));
-  HostMemory& memory = facts_[number].memory;
-  const StageOutcome outcome = memory.outcome;
-  memory = {memory.machine, memory.run, memory.canary_number, memory.canary_tag, memory.rejected};
-  if (outcome.stage >= kFleetStage) memory.outcome = {outcome.attempt, outcome.stage};
-  // The model's order may have been dropped from the list, and these versions do not record it.
-  if (!facts_[number].current || host.record->list.find_content(*facts_[number].current) == nullptr)
-    model_.hosts[number].order = 0;
-  model_.hosts[number].told_failed.clear();
-  if (std::exchange(host.version, Version::kNew) != Version::k95243c0) return;
-  memory = {};
-  if (host.record) host.legacy_uptime = now_ - host.switched_at;
+// The hosts have run some releases of a list without an origin, as before version 0.3.
+void RolloutWorld::start_from_old_folders() {
+  has_faults_ = false;
+  signs_old_lists_ = true;
+  for (std::uint64_t releases = 1 + random_.below(3); releases > 0; --releases) {
+    ListChange change{ListChange::Kind::kPublish};
+    put_u64(change.release.content.bytes.data(), random_.next());
+    contents_.push_back(change.release.content);
+    start_command(change);
+    run_for(1min + longest_before_.value_or(0s));
+  }
+  signs_old_lists_ = false;
+  has_faults_ = true;
+
+  for (std::size_t host = 0; host < hosts_.size(); ++host) {
+    stop_host(host, true, any_time(5s));
+    migrate(host);
+  }
+}
+
+// Cuts the memory down to that of version 0.2, or to none as in 0.1, and migrates the folder.
+void RolloutWorld::migrate(std::size_t number) {
+  note("the folder of host ", number, " is migrated");
+  ++counts_.migrations;
+  HostFacts& facts = facts_[number];
+  FolderFacts folder{facts.id, facts.zone, hosts_[number].record->list, facts.current.value()};
+  if (facts.kept.size() > 1) folder.previous = facts.kept.end()[-2];
+  const std::uint64_t run = facts.memory.run;
+  if (random_.chance(0.5))
+    folder.memory = {.machine = facts.memory.machine, .outcome = facts.memory.outcome};
+  facts.memory = migrated_memory(folder);
+  facts.memory.run = run;  // a follower takes it from the clock
 }
 
 void RolloutWorld::take_record(std::size_t number) {
   Host& host = hosts_[number];
-  const ReleaseList& list = host.record->list;
-  for (const Release& release : list.releases) {
+  for (const Release& release : host.record->list.releases)
     if (release.state == ReleaseState::kFailed)
       model_.hosts[number].told_failed.insert(release.nonce);
-    // In a record of an earlier version, this looks like a promotion.
-    else if (!list.origin && &release == list.newest())
-      model_.hosts[number].told_failed.erase(release.nonce);
-  }
-  host.core->on_releases(host.record->number,
-                         host.version == Version::kNew ? list : as_version(list, host.version),
-                         now_);
+  host.core->on_releases(host.record->number, host.record->list, now_);
 }
 
 void RolloutWorld::start_host(std::size_t number) {
   Host& host = hosts_[number];
   HostFacts& facts = facts_[number];
   note("host ", number, " starts, zone '", facts.zone, "', rollback ", facts.rolls_back,
-       ", version ", static_cast<int>(host.version), facts.is_broken ? ", broken" : "");
+       facts.is_broken ? ", broken" : "");
   model_.hosts[number].was_killed = false;
   facts.started = now_;
   facts.down_since = kNever;
@@ -551,13 +547,8 @@ void RolloutWorld::start_host(std::size_t number) {
   };
   HostMemory memory = *HostMemory::decode(facts.memory.encode());
   ++memory.run;
-  host.core.emplace(
-      RolloutConfig{{facts.id.key, host.version == Version::k95243c0 ? 0 : facts.id.machine},
-                    facts.zone,
-                    host.check_interval,
-                    facts.rolls_back,
-                    std::exchange(host.legacy_uptime, {})},
-      std::move(memory), facts.current);
+  host.core.emplace(RolloutConfig{facts.id, facts.zone, host.check_interval, facts.rolls_back},
+                    std::move(memory), facts.current);
   if (host.record) take_record(number);
   drain(number);
   for (std::size_t owner = 0; owner < owners_.size(); ++owner) connect(host.client, owner);
@@ -591,7 +582,7 @@ void RolloutWorld::stop_host(std::size_t number, bool is_orderly,
   end_health(number);
   ++host.turn;
   facts_[number].down_since = now_;
-  kill(host.client, !is_orderly && host.version == Version::kNew && random_.chance(0.5));
+  kill(host.client, !is_orderly && random_.chance(0.5));
   if (restart_after && !facts_[number].is_broken)
     after(*restart_after, [this, number] { start_host(number); });
 }
@@ -638,13 +629,6 @@ void RolloutWorld::send_report(std::size_t number, SendReport action) {
   report.since = last && last->report.state == report.state && last->report.number == report.number
                      ? last->report.since
                      : unix_ms() / 1000;
-  if (host.version != Version::kNew) {
-    action.mark = {};
-    report.version =
-        host.version == Version::k95243c0 ? FollowerVersion::k0_1 : FollowerVersion::k0_2;
-    report.is_newcomer = report.is_forked = report.is_unconfirmed = report.has_just_joined = false;
-    report = *HostReport::decode(report.encode());
-  }
   clients_[host.client].report = std::make_shared<const SendReport>(std::move(action));
   announce(host.client);
 }
@@ -796,7 +780,7 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
   counts_.limited_switches += release.max_unavailable > 0;
   RolloutModel::Host& model = model_.hosts[number];
   model.is_hidden = now_ < host.partition_until || model.is_down || facts.memory.is_newcomer;
-  if (host.version == Version::kNew && host.record->list.newest() != nullptr) {
+  if (host.record->list.newest() != nullptr) {
     ReleaseList earlier = host.record->list;
     earlier.releases.pop_back();
     for (Release& one : earlier.releases)
@@ -805,11 +789,9 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
     model_.check_target(number, release.nonce, host.record->list.newest()->nonce,
                         fallback != nullptr ? fallback->nonce : 0);
   }
-  // Earlier publishers do not sign where a history has started over.
-  if (host.version == Version::kNew && !(is_mixed_ && has_started_over_))
-    model_.check_switch(number, release.nonce, facts.rolls_back);
+  model_.check_switch(number, release.nonce, facts.rolls_back);
   model.is_unavailable =
-      facts.current && host.version == Version::kNew &&
+      facts.current &&
       !(facts.rolls_back && model.failed_here.contains(model_content(*facts.current)));
   model.order = release.nonce;
   model.is_down = true;
@@ -926,7 +908,7 @@ ReleaseList RolloutWorld::history() const {
     for (const auto& [from, stored] : owner.reports)
       fleet.add(stored.report->report, now_, lease_of(owner, from));
   }
-  return best->record ? fleet.assess(best->record->list, now_, unix_ms() / 1000) : ReleaseList();
+  return best->record ? fleet.assess(best->record->list, now_) : ReleaseList();
 }
 
 ListChange RolloutWorld::draw_change() {
@@ -976,12 +958,7 @@ void RolloutWorld::start_command(ListChange change) {
   command.machine = has_faults_ ? random_.below(machines_.size()) : 0;
   command.serial = key_serial_;
   clients_[command.client].known = machines_[command.machine].record;
-  if (machines_[command.machine].version != Version::kNew) {
-    change = {change.kind, change.release};
-    change.release.max_unavailable = 0;
-  }
   if (change.starts_over) checker_.suspend();
-  has_started_over_ |= change.starts_over;
   command.waits = has_faults_ && random_.chance(0.3);
   command.is_blind = has_faults_ && owners_.size() > 1 && random_.chance(0.1);
   note("command ", command.client, " of kind ", static_cast<int>(change.kind), " begins, quality ",
@@ -989,7 +966,7 @@ void RolloutWorld::start_command(ListChange change) {
        command.machine, ", target ", change.target, change.starts_over ? ", starting over" : "");
   clients_[command.client].on_record = [this, &command](const RecordPtr& record) {
     if (command.observer && record == clients_[command.client].known)
-      command.observer->on_releases(record->list, now_);
+      command.observer->on_releases(record->list);
     if (command.core) command.core->on_record(record->number, record->list);
   };
   begin(command, std::move(change));
@@ -1049,10 +1026,10 @@ void RolloutWorld::drain(Command& command) {
 
 void RolloutWorld::write(Command& command, const WriteRecord& action) {
   Client& client = clients_[command.client];
-  const auto record = std::make_shared<const Record>(
-      Record{{command.serial, action.number},
-             random_.next(),
-             as_version(action.releases, machines_[command.machine].version)});
+  ReleaseList list = action.releases;
+  if (signs_old_lists_) list.origin.reset();
+  const auto record = std::make_shared<const Record>(Record{
+      {command.serial, action.number}, random_.next(), ReleaseList::decode(list.encode()).value()});
   for (const Release& one : record->list.releases) {
     const auto [order, is_new] = model_.orders.try_emplace(one.nonce);
     if (is_new)
@@ -1062,7 +1039,7 @@ void RolloutWorld::write(Command& command, const WriteRecord& action) {
     if (command.facts.kind == ListChange::Kind::kRollBack && &one == record->list.newest() &&
         client.known && client.known->list.find_same(one) == nullptr)
       order->second.succeeded = RolloutModel::kUnknown;
-    // Earlier versions drop the limit, and concurrent rollbacks may differ in it.
+    // Concurrent rollbacks may differ in the limit.
     order->second.max_unavailable =
         is_new || order->second.max_unavailable == one.max_unavailable ? one.max_unavailable : 0;
     // Hosts take the same bytes under the same number for one release, with either limit.
@@ -1110,7 +1087,7 @@ void RolloutWorld::end(Command& command, const Result<Published>& result) {
   if (!result || !result->release || !command.waits) return kill(command.client);
   command.facts.kind = ListChange::Kind::kOutcome;
   if (!command.observer) command.observer.emplace(result->releases, *result->release, now_);
-  command.observer->on_releases(result->releases, now_);
+  command.observer->on_releases(result->releases);
   observe(command);
 }
 
@@ -1185,7 +1162,7 @@ void RolloutWorld::inject_fault() {
 void RolloutWorld::inject_fleet_event() {
   ++counts_.faults;
   const std::size_t host = random_.below(hosts_.size());
-  switch (random_.below(is_mixed_ ? 10 : 5)) {
+  switch (random_.below(5)) {
     case 0:
       stop_host(host, true, std::nullopt);
       return add_any_host();
@@ -1214,22 +1191,15 @@ void RolloutWorld::inject_fleet_event() {
       for (const Command& command : commands_)
         if (clients_[command.client].is_alive) checker_.suspend();
       return;
-    case 4:
+    default:
       note("the clock of machine 1 is a year ahead");
       machines_[1].clock_ahead_ms = 365 * 24h / 1ms;
-      return;
-    default:
-      return upgrade(host);
   }
 }
 
 void RolloutWorld::run() {
-  if (is_mixed_) {
-    longest_before_.reset();
-    machines_[2].version = Version::k724bd89;
-    checker_.suspend();
-  }
   for (std::uint64_t hosts = 1 + random_.below(8); hosts > 0; --hosts) add_any_host();
+  if (has_old_folders_) start_from_old_folders();
   const double fault_share = random_.unit() * 0.6;
   for (std::uint64_t steps = 4 + random_.below(14); steps > 0; --steps) {
     run_for(random_.chance(0.3) ? up_to(40s) : any_time(20s));
@@ -1259,9 +1229,7 @@ void RolloutWorld::publish_fix() {
     std::optional<std::size_t> behind;
     bool is_forked = false;
     for (std::size_t host = 0; host < hosts_.size(); ++host) {
-      if (!facts_[host].is_up() || facts_[host].current == change.release.content ||
-          hosts_[host].version != Version::kNew)
-        continue;
+      if (!facts_[host].is_up() || facts_[host].current == change.release.content) continue;
       behind = host;
       is_forked |= facts_[host].is_forked || hosts_[host].record == nullptr ||
                    hosts_[host].record->list.find_content(change.release.content) == nullptr;

@@ -291,11 +291,10 @@ void start_own_http_check(Checkup& checkup, Duration timeout, bool reads_url, do
 
 // Finds nothing in a cluster that cannot have replicas.
 Result<Findings> check_replicas(const DoctorContext& context) {
-  if (!check_can_replicate(context.options, context.agent, false, agent::HostsRequest::kOp))
-    return Findings();
-  const auto listing = run_hosts_query(
-      {.requests = true, .timeout = std::min(context.network.timeout, kPlannerTimeout)},
-      context.options, context.agent);
+  if (!check_can_replicate(context.options, context.agent)) return Findings();
+  const auto listing =
+      read_hosts({.requests = true, .timeout = std::min(context.network.timeout, kPlannerTimeout)},
+                 context.options, context.agent);
   if (listing) return doctor::judge_replicas(*listing);
   if (listing.error().code == ErrorCode::kInterrupted) return listing.error();
   if (!context.agent) return Findings();

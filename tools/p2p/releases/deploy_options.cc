@@ -32,13 +32,11 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   }
   release::Backend backend;
   P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
-  engine::Request request;
-  request.older = engine::older_at({options.older.begin(), options.older.end()});
-  if (backend.agent && request.older && !client::AgentEngine::supports(*backend.agent, request)) {
-    net::log_info("running without the agent: it is too old for --from");
+  if (backend.agent && backend.agent->is_remote() && !options.older.empty()) {
+    net::log_info("running without the agent: its grant port does not support --from");
     backend.agent.reset();
   }
-  // Released versions ran a command with a rate limit in its own process, and so with its own key.
+  // A command with a rate limit may run in its own process, and so with its own key.
   if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
     if (const auto keys = read_cluster_keys(options.cluster_key);
         keys && !keys->empty() &&

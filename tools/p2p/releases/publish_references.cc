@@ -75,10 +75,6 @@ Status NameReferences::replicate(const Seeding& seeding, const ListChange& chang
 // is, so on a nearly full store it may refuse a release that would just fit.
 Status NameReferences::free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
                                   const Error& shortage) {
-  std::error_code ignored;
-  const bool has_cuts =
-      options_.tree.cuts_at_files && std::filesystem::is_directory(options_.paths.front(), ignored);
-
   // The first dry run came before the files were hashed, which may have taken long.
   change.release.content = next;
   P2P_ASSIGN(const Published plan, publisher_.dry_run(std::move(change)));
@@ -104,7 +100,7 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
     const auto ids = transformed(spare, [](const OwnRequest& one) { return one.row.id; });
     const auto chosen = replica::plan_withdrawals(
-        *listing, {next.hex(), bytes, copies_order(options_.copies).copies, has_cuts}, ids);
+        *listing, {next.hex(), bytes, copies_order(options_.copies).copies}, ids);
     if (!chosen || (chosen->empty() && given_up_.empty())) return shortage;
     std::erase_if(
         spare, [&](const OwnRequest& one) { return std::ranges::count(*chosen, one.row.id) == 0; });
@@ -195,8 +191,7 @@ Status NameReferences::keep_next(const ContentId& content, const std::string& pa
   if (!agent_ || rules_.wants_copies) return {};
   const Status copied = client::copy_to_store(*agent_, content);
   if (!copied && copied.error().code == ErrorCode::kInterrupted) return copied;
-  if (copied || client::knows_owners(*agent_))
-    P2P_TRY(client::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
+  P2P_TRY(client::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
   if (copied)
     net::log_info("the agent seeds a copy of " + path + " from its store");
   else
@@ -237,9 +232,7 @@ void NameReferences::update() const {
 void NameReferences::renumber(const ReleaseList& after) const {
   const Release* const release =
       rules_.next && rules_.wants_copies ? after.find_content(*rules_.next) : nullptr;
-  if (release == nullptr || release->number <= rules_.next_number() ||
-      (agent_ && !client::knows_owners(*agent_)))
-    return;
+  if (release == nullptr || release->number <= rules_.next_number()) return;
   replica::ReplicateOrder order = copies_order(options_.copies);
   order.text = replica::request_id(*rules_.next, owner_key_).hex();
   order.owner = rules_.owner_of(release->number);
@@ -254,7 +247,7 @@ void NameReferences::update_pins(const ReleaseList& after) const {
       client::list_pinned_and(*agent_, transformed(after.releases, &Release::content));
   if (!contents) return net::log_warn("cannot unpin older releases: " + contents.error().message);
   for (const engine::ListedContent& content : *contents) {
-    const auto change = rules_.pin_change(content, after, client::knows_owners(*agent_));
+    const auto change = rules_.pin_change(content, after);
     if (!change) continue;
     if (const auto changed = client::set_pinned(*agent_, content.id, *change); !changed)
       net::log_warn("cannot update the pin of ", content.name, ": ", changed.error().message);

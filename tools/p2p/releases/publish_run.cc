@@ -19,9 +19,6 @@ void tell_canaries(const CanaryStage& stage) {
     tell("no host follows the name yet; one of the first to do so will be the canary");
   else if (stage.canaries > 0)
     tell(absl::StrCat("canary stage: ", stage.canaries, " of ", counted(stage.hosts, "host")));
-  else if (stage.hosts > 0 && stage.zone.empty())
-    tell(absl::StrCat("canary stage: a random share of ", counted(stage.hosts, "host"),
-                      "; the number may vary, because of followers with an older version of p2p"));
   else
     net::log_warn(
         "no host", stage.zone.empty() ? "" : " in zone " + stage.zone,

@@ -8,7 +8,6 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
-#include "release/earlier_versions.h"
 #include "release/known_names.h"
 #include "release/name_poller.h"
 #include "tools/p2p/commands.h"
@@ -170,7 +169,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
   };
   for (const ListedHost& host : hosts) {
     if (host.has_failed && ++shown <= kShownFailures)
-      print_line(host.name, ": release ", host.number, " failed, ", explained_why(host),
+      print_line(host.name, ": release ", host.number, " failed, ", host.why,
                  host.output.empty() ? "" : ": ", host.output.substr(host.output.rfind('\n') + 1));
     if (host.is_forked && !host.is_down && !host.has_stopped && ++shown <= kShownFailures)
       print_line(host.name, ": ", host.why);

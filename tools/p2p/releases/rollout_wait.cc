@@ -10,7 +10,6 @@
 #include "base/exit_code.h"
 #include "net/log.h"
 #include "net/loop.h"
-#include "release/earlier_versions.h"
 #include "tools/p2p/json_output.h"
 
 namespace p2p::cli {
@@ -51,7 +50,7 @@ void name_hosts(const std::vector<HostReport>& hosts) {
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamedHosts); ++i) {
     const HostReport& host = hosts[i];
     net::log_warn(host.state == FollowerState::kFailed
-                      ? absl::StrCat(host.name, " failed: ", explained_why(host))
+                      ? absl::StrCat(host.name, " failed: ", host.why)
                       : absl::StrCat(host.name, " is ", state_text(host),
                                      host.why.empty() ? "" : ": ", host.why));
     for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))

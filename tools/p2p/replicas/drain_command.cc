@@ -54,7 +54,7 @@ Result<int> drain_this_host(const DrainOptions& options) {
   for (const char* flag : {"--tracker", "--join", "--cluster-key"})
     warn_of_no_effect(flag, "without a HOST");
   P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
-  P2P_TRY(replica::check_agent(agent, agent::DrainRequest::kOp));
+  P2P_TRY(replica::check_agent(agent));
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return std::make_unique<client::Call>(
         callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
@@ -117,7 +117,7 @@ Result<int> retire_host(const DrainOptions& options) {
   if (is_only_up) query.address = "none";
   if (const auto& operators = known.cluster.operators; !operators.empty()) {
     agent::ReplicateRequest keys;
-    if (const Status set = set_signers(keys, options, agent); !set)
+    if (const Status set = set_signers(keys, options); !set)
       return is_only_up ? is_up : set.error();
     const auto own = Secret::parse(keys.own_signer);
     const bool is_listed = own && std::ranges::count(operators, Signer::from_seed(*own).id().hex());

@@ -56,11 +56,10 @@ void print_images(const std::vector<images::MirrorStatus::Image>& images) {
   }
 }
 
-// Empty for an older agent, whose status lacks the bytes from origins.
 std::string downloads_line(const agent::StatusDetails& status) {
-  if (!status.origin_bytes || !status.received_bytes) return "";
-  return absl::StrCat("received   ", format_bytes(*status.received_bytes), " from peers, ",
-                      format_bytes(*status.origin_bytes), " from registries and other origins\n");
+  return absl::StrCat("received   ", format_bytes(status.received_bytes.value_or(0)),
+                      " from peers, ", format_bytes(status.origin_bytes.value_or(0)),
+                      " from registries and other origins\n");
 }
 
 Result<int> show_images(const ImagesCommandOptions& options) {
@@ -105,7 +104,7 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
   P2P_ASSIGN(const images::ImageName image, images::parse_image_name(options.image));
   images::ImagePull request{options.image, {}};
   P2P_ASSIGN(request.platforms, platform_names(options.platforms));
-  if (images::takes_logins(agent)) request.login = images::find_login(image, kNever);
+  request.login = images::find_login(image, kNever);
   P2P_ASSIGN(const nlohmann::json answer, images::fetch_image(agent, request, show_progress));
   line.wipe();
   const auto pulled = answer.get<images::PulledImage>();

@@ -206,13 +206,7 @@ Result<int> import_image(const ImportOptions& given) {
     return usage_error("--copies must be at least 1, or all: the replicas are the only copies");
 
   P2P_ASSIGN(const auto agent, choose_agent(options));
-  P2P_TRY(check_can_replicate(options, agent, false, agent::UploadRequest::kOp));
-  // An agent of version 0.6 would accept --for, but shorten an earlier expiry.
-  const bool needs_new_agent = prunes || expires || is_imported;
-  if (agent && needs_new_agent && !agent->understands(replica::ReplicateOrder{.source = "any"}))
-    return usage_error(Cause::kUnsupported,
-                       "the agent on this host runs an older version of p2p that does not support "
-                       "--for, --keep or an image as the source; restart it with this version");
+  P2P_TRY(check_can_replicate(options, agent));
 
   CopiesProgress progress(options.json);
   P2P_ASSIGN(nlohmann::json done,

@@ -23,7 +23,7 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     order.wait = true;  // the data goes with this process
   }
   order.trackers = with_tracker_ports(options.trackers);
-  P2P_TRY(set_signers(order, options, agent));
+  P2P_TRY(set_signers(order, options));
   const client::Callee callee{loop, agent, local.get()};
   std::function<void()> interrupt_read;
   std::unique_ptr<client::Call> call;

@@ -118,11 +118,10 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options) {
 }
 
 Status check_can_replicate(const NetworkOptions& options,
-                           const std::optional<client::Client>& agent, bool link_names_owners,
-                           const char* op) {
+                           const std::optional<client::Client>& agent, bool link_names_owners) {
   bool has_owners = link_names_owners || !options.trackers.empty();
   if (agent) {
-    P2P_TRY(replica::check_agent(*agent, op));
+    P2P_TRY(replica::check_agent(*agent));
     has_owners |= agent->status().gossip || !agent->status().trackers.empty();
   } else if (options.cluster_key.empty()) {
     if (joined_folder() && !options.agent.never) return agent::no_agent_error();
@@ -151,7 +150,7 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
                                  const std::optional<client::Client>& agent,
                                  const OnReplicaEvent& on_event) {
   order.trackers = with_tracker_ports(options.trackers);
-  P2P_TRY(set_signers(order, options, agent));
+  P2P_TRY(set_signers(order, options));
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return replica::start_order(callee, order, std::move(handlers));
   };
@@ -165,24 +164,11 @@ Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                      replica::replicas_service, options, agent, members);
 }
 
-Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
-                                              const NetworkOptions& options,
-                                              const std::optional<client::Client>& agent) {
-  P2P_TRY(check_can_replicate(options, agent, false, agent::HostsRequest::kOp));
+Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,
+                                         const std::optional<client::Client>& agent) {
+  P2P_TRY(check_can_replicate(options, agent));
   query.trackers = with_tracker_ports(options.trackers);
   return run_listing(query, replica::hosts_service, options, agent, {});
-}
-
-Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
-                                         const NetworkOptions& options,
-                                         const std::optional<client::Client>& agent) {
-  P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
-  if (std::ranges::none_of(listing.cluster.planners,
-                           [](const auto& each) { return each.knows_hosts; }))
-    return refused_error(
-        Cause::kUnsupported,
-        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one");
-  return listing;
 }
 
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,

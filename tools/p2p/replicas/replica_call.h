@@ -30,12 +30,11 @@ replica::ReplicateOrder copies_order(const CopiesOptions& options);
 // --tracker, --join, --cluster-key and those of the agent, for a command that only asks planners.
 void add_planner_options(CommandSpec& command, NetworkOptions& options);
 
-// Fails early where a request would: without a cluster key, a tracker or member, or with an old
-// agent.
+// Fails early where a request would: without a cluster key, a tracker or member, or at a grant
+// port.
 Status check_can_replicate(const NetworkOptions& options,
                            const std::optional<client::Client>& agent,
-                           bool link_names_owners = false,
-                           const char* op = replica::ReplicateOrder::kOp);
+                           bool link_names_owners = false);
 
 using OnReplicaEvent = std::function<void(const nlohmann::json&)>;
 
@@ -54,18 +53,12 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
 Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                                             const std::optional<client::Client>& agent,
                                             const std::vector<HostPort>& members = {});
-Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
-                                              const NetworkOptions& options,
-                                              const std::optional<client::Client>& agent);
-// The requests and the hosts. Planners of version 0.2 list no hosts.
+Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,
+                                         const std::optional<client::Client>& agent);
+// The requests and the hosts.
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,
                                          const std::optional<client::Client>& agent,
                                          const std::vector<HostPort>& members);
-
-// As run_hosts_query(), but fails if all planners are too old to list their hosts.
-Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
-                                         const NetworkOptions& options,
-                                         const std::optional<client::Client>& agent);
 
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {

@@ -125,7 +125,6 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options,
     if (!found) return failure(found.error());
     order.name = found->manifest->name;
     order.bytes = found->manifest->layout().total_bytes;
-    order.has_cuts = found->manifest->cuts.has_value();
   }
   order.timeout_seconds = to_seconds(limit.left());
   return run_order(order, options, job.agent, on_event);

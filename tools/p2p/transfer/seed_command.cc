@@ -397,7 +397,7 @@ Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
   replica::ReplicateOrder order = copies_order(seeding.options.copies);
   order.is_seed = order.wait = true;
   order.stored = {link.content};
-  P2P_TRY(set_signers(order, seeding.options, seeding.run->agent()));
+  P2P_TRY(set_signers(order, seeding.options));
   order.trackers = with_tracker_ports(seeding.options.trackers);
   if (order.trackers.empty() && !seeding.run->agent())
     for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
