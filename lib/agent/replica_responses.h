@@ -14,7 +14,7 @@ struct RequestRow {
   bool all = false;
   std::int64_t expires = 0;
   std::uint32_t wanted = 0, complete = 0, fetching = 0, down = 0;
-  std::string owner = "operator", content = {};  // not from version 0.2
+  std::string owner = "operator", content = {};
   // Only an imported image has these.
   std::string digest = {};
   std::int64_t imported = 0;

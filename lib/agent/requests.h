@@ -232,10 +232,10 @@ struct ReplicateRequest {
   std::string key = {}, name = {}, text = {};
   bool image = false;
   std::int64_t resolved = 0;  // of an image: the Unix time of the request for its name
-  // Empty for the operator. An agent of version 0.2 knows no other owner.
+  // Empty for the operator.
   std::string owner = {}, owner_key = {};
-  bool is_by_operator = false;  // a command before version 0.3 does not say so
-  std::string signer = {};      // the seed of the key that signs in a cluster with operators
+  bool is_by_operator = false;
+  std::string signer = {};  // the seed of the key that signs in a cluster with operators
   bool is_seed = false;
   std::string own_signer = {};  // takes its place if only this one is an operator
   bool has_cuts = false;        // the manifest of `link` has version 4

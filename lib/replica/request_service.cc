@@ -271,7 +271,7 @@ Status check_agent(const client::Client& agent) {
   if (agent.is_remote())
     return usage_error(Cause::kUnsupported,
                        "this command needs the agent's own socket, not its grant port");
-  if (!agent.status().key_hints().empty()) return {};
+  if (!agent.status().key_hints.empty()) return {};
   return usage_error("replicas need a cluster key, and this host's agent has no --cluster-key");
 }
 

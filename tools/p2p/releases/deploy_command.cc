@@ -101,8 +101,7 @@ Status check_access(const Result<release::Backend>& backend, const std::optional
                     const DeployCommandOptions& options) {
   if (link && link->secret) return {};
   if (const auto agent = backend ? backend->engine_agent() : std::nullopt) {
-    const auto& keys = agent->status().cluster_keys;
-    if (link || !keys || !keys->empty()) return {};
+    if (link || !agent->status().key_hints.empty()) return {};
     return malformed_error("the agent does not have it, and fetching it from peers needs its link");
   }
 

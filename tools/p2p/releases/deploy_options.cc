@@ -40,7 +40,7 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
     if (const auto keys = read_cluster_keys(options.cluster_key);
         keys && !keys->empty() &&
-        std::ranges::count(backend.agent->status().key_hints(), hint_text(keys->hint(0))) == 0) {
+        std::ranges::count(backend.agent->status().key_hints, hint_text(keys->hint(0))) == 0) {
       net::log_info("running without the agent: it lacks this command's cluster key");
       backend.agent.reset();
     }

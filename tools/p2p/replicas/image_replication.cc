@@ -124,7 +124,6 @@ Result<nlohmann::json> replicate_image(const images::ImageName& image, const Ima
     if (done || done.error().cause != Cause::kNotFound) return done;
     return done.error().reworded(image.to_string(), " is not imported; see `p2p images import`");
   }
-  if (agent) P2P_TRY(images::check_can_hold(*agent, hold));
   hold.login = images::find_login(image, limit.deadline());
   if (limit.has_passed()) return limit.timed_out("the credential helper is still running");
   return replicate_origin(options, agent, named_for_image(std::move(order), image, platforms),

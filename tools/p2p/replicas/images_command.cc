@@ -57,9 +57,8 @@ void print_images(const std::vector<images::MirrorStatus::Image>& images) {
 }
 
 std::string downloads_line(const agent::StatusDetails& status) {
-  return absl::StrCat("received   ", format_bytes(status.received_bytes.value_or(0)),
-                      " from peers, ", format_bytes(status.origin_bytes.value_or(0)),
-                      " from registries and other origins\n");
+  return absl::StrCat("received   ", format_bytes(status.received_bytes), " from peers, ",
+                      format_bytes(status.origin_bytes), " from registries and other origins\n");
 }
 
 Result<int> show_images(const ImagesCommandOptions& options) {

@@ -122,14 +122,13 @@ void print_status(const agent::AgentStatus& status, const agent::StatusDetails& 
   print("contents   ", details.contents, ", ", details.complete, " complete, ", details.fetching,
         " being fetched\n");
   print(replicas_line(replicas));
-  if (details.received_bytes && details.older_bytes)
-    print("received   ", format_bytes(*details.received_bytes),
-          details.origin_bytes > 0u
-              ? " from peers and " + format_bytes(*details.origin_bytes) + " from origins"
-              : "",
-          " since the agent started, and ", format_bytes(*details.older_bytes),
-          " reused from older versions\n");
-  if (details.sent_bytes) print("sent       " + format_bytes(*details.sent_bytes) + "\n");
+  print("received   ", format_bytes(details.received_bytes),
+        details.origin_bytes > 0u
+            ? " from peers and " + format_bytes(details.origin_bytes) + " from origins"
+            : "",
+        " since the agent started, and ", format_bytes(details.older_bytes),
+        " reused from older versions\n");
+  print("sent       " + format_bytes(details.sent_bytes) + "\n");
   if (details.rate_limits != net::BandwidthLimits())
     print("limits     " + limits_text(details.rate_limits) + "\n");
   for (const HostPort& address : details.addresses)
