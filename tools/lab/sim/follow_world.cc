@@ -102,7 +102,7 @@ std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
     std::vector<HostReport> live;
     for (const Host& host : hosts_)
       if (host.core) live.push_back({{host.signer.id(), 1}});
-    release.canary->draw(live, release.content, {});
+    release.canary->draw(live, {});
   }
   releases_.confirmed_ms = release.time * 1000;
   releases_.add(release);
