@@ -41,7 +41,7 @@ esac
 
 p2p=$(command -v p2p) || die 1 "p2p is not installed"
 case $("$p2p" --version) in
-  'p2p 0.'[1-7].*) die 1 "$p2p is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the scripts of 0.8.0, and then to this version" ;;
+  'p2p 0.'[1-7].*) die 1 "$p2p is a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its scripts, and only then to a later version" ;;
 esac
 
 # Rejects a truncated link before it replaces a good one. No tracker has to respond.

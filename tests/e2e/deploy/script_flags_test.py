@@ -14,7 +14,7 @@ SHARED = ["log/", "it's a *"]
 FLAGS = ["--shared", SHARED[0], "--shared", SHARED[1], "--before", BEFORE]
 JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
 NAME = "p2p://app@key"
-UPGRADE_STEP = "is older than p2p 0.8.0; upgrade every host to 0.8.0 first"
+UPGRADE_STEP = "a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first"
 HOST_FAILED = 2  # exit code of ansible-playbook
 HOOK_TEXT = "{{ 6 * 7 }} {% if %} $(echo shell) & %s User#find_by_email_address"
 
@@ -121,7 +121,7 @@ class Scripts(MockPrograms):
             self.mock_p2p("remote", version)
             for arguments in (("release", NAME), ("rollback", NAME), ("status",), ("follow", NAME)):
                 with self.subTest(version=version, action=arguments[0]):
-                    self.assertIn(f"{self.folder}/remote/p2p {UPGRADE_STEP}", self.deploy(*arguments, code=FAILED))
+                    self.assertIn(f"{self.folder}/remote/p2p is {UPGRADE_STEP}", self.deploy(*arguments, code=FAILED))
         self.assertFalse((self.folder / "remote/arguments").exists())
         self.assertFalse((self.folder / "etc").exists())
 

@@ -648,8 +648,8 @@ class Chart(Rendering):
             self.assertIn(f'image: "{name}"', self.helm({"image": name}).stdout)
 
     def test_bad_values_are_refused_by_name(self):
-        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.1.0"}, "older than p2p 0.8.0"),
-                                 ({"image": f"a.example/p2p:v0.7.0@sha256:{'0' * 64}"}, "older than p2p 0.8.0"),
+        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.1.0"}, "p2p before 0.8.0"),
+                                 ({"image": f"a.example/p2p:v0.7.0@sha256:{'0' * 64}"}, "p2p before 0.8.0"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
                                  ({"servePrivate": ["a.example"]}, "add it to registries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),

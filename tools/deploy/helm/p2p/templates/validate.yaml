@@ -77,7 +77,7 @@
 {{- end }}
 
 {{- if regexMatch ":v?0[.][1-7][.]0(@|$)" .Values.image }}
-{{- fail "the image is older than p2p 0.8.0; upgrade the cluster to the chart and image of 0.8.0 first, and then to this version with --set image=REGISTRY/p2p:TAG" }}
+{{- fail "the image has a version of p2p before 0.8.0; upgrade to the chart and image of 0.8.0 first, and only then to a later version, with --set image=REGISTRY/p2p:TAG" }}
 {{- end }}
 
 {{- if and .Values.priorityClass.create (hasPrefix "system-" (toString .Values.priorityClass.name)) }}

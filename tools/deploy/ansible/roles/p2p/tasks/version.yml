@@ -9,5 +9,5 @@
 
 - name: Refuse a version before 0.8.0
   ansible.builtin.fail:
-    msg: this host's p2p is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the playbooks of 0.8.0, and then to this version
+    msg: this host runs a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its playbooks, and only then to a later version
   when: p2p_version.stdout | default('') is match('p2p 0[.][1-7][.]')
