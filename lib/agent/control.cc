@@ -61,6 +61,7 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     if (const auto open = sessions_.find(id); open != sessions_.end())
       return open->second->on_message(request);
     const std::string op = request.at("op");
+    P2P_TRY(check_command_version(request));
     request.erase("encrypted");
     if (adopted_.contains(id))
       request.update({{"encrypted", true}, {"client", adopted_.at(id)}});

@@ -129,9 +129,7 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
   const nlohmann::json status = {{"instance", random_seed()},
                                  {"understands", grant_port_requests()}};
   control->serve(
-      "status",
-      [&engine, status, policy](const nlohmann::json& request, const Tell& tell) -> Started {
-        P2P_TRY(check_command_version(request.get<StatusRequest>()));
+      "status", [&engine, status, policy](const nlohmann::json&, const Tell& tell) -> Started {
         if (!policy.revocations.is_current()) return agent_is_starting();
         engine.stopping() ? tell(unreachable_error("the agent is stopping")) : tell(status);
         return nullptr;

@@ -32,12 +32,22 @@ Requests requests_of() {
 
 }  // namespace
 
-Status check_command_version(const StatusRequest& request) {
+Status check_command_version(const nlohmann::json& request) {
   // The own_requests_tag() of 0.8.0. No later agent has it, so that version always sends it.
   constexpr std::string_view kOldestTag =
       "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
-  if (!request.version.empty() || request.brief == kOldestTag) return {};
-  return too_old_error("this command", ErrorCode::kUsage);
+  if (request.value("brief", "") == kOldestTag) return {};
+
+  // Later commands always send these keys. The status is not enough: the first release asks for
+  // none.
+  for (const auto& [op, key] : {std::pair("status", "version"),
+                                {"fetch", "tell_open"},
+                                {"seed", "tell_refused"},
+                                {"pin", "owner"},
+                                {"unpin", "owner"}})
+    if (request.at("op") == op && !request.contains(key))
+      return too_old_error("this command", ErrorCode::kUsage);
+  return {};
 }
 
 Requests own_requests() {
@@ -53,6 +63,7 @@ Requests own_requests() {
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   // A command of 0.8.0 does not use an agent that lacks these keys. They have no effect here.
   requests["fetch"].insert({"gs_or_az", "tell_open", "tell_waiting"});
+  requests["replicate"].insert("has_cuts");
   return requests;
 }
 

@@ -49,8 +49,6 @@ struct StatusRequest {
   std::string version = {};  // of the command; 0.8.0 sends none
   friend void json_fields(auto& f, StatusRequest& r) { P2P_KEYS(kHint, brief, version); }
 };
-// Refuses a command before version 0.8.0.
-Status check_command_version(const StatusRequest& request);
 
 // Turns the connection into a channel of the fetch that has sent the token.
 template <OpName kName>
@@ -84,8 +82,7 @@ struct PinChangeRequest {
   std::uint64_t release = 0;
   bool keeps_operator = false;
   friend void json_fields(auto& f, PinChangeRequest& r) {
-    P2P_KEYS(kRequired, owner);
-    P2P_KEYS(kOptional, id, release);
+    P2P_KEYS(kOptional, id, owner, release);
     P2P_KEYS(kSparse, keeps_operator);
   }
 };
@@ -238,7 +235,6 @@ struct ReplicateRequest {
   std::string signer = {};  // the seed of the key that signs in a cluster with operators
   bool is_seed = false;
   std::string own_signer = {};  // takes its place if only this one is an operator
-  bool has_cuts = false;        // the manifest of `link` has version 4
   // For an import without `stored`: the imported tag or digest that has the items.
   std::string source = {};
   // If set, the op prunes the imported repository `name` instead; see replica/import_pruner.h.
@@ -253,7 +249,7 @@ struct ReplicateRequest {
     f("timeout", r.timeout_seconds, Presence::kOptional);
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
-    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer, has_cuts);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer);
     P2P_KEYS(kSparse, source, keep);
   }
 };
@@ -348,6 +344,9 @@ using Requests = std::map<std::string, std::set<std::string>>;
 Requests own_requests();
 // A hash of own_requests() and the version.
 const std::string& own_requests_tag();
+
+// Refuses the request of a command before version 0.8.0. May throw JSON exceptions.
+Status check_command_version(const nlohmann::json& request);
 
 // kUsage unless an agent that understands `known` would do exactly this.
 Status check_understood(const nlohmann::json& request, const Requests& known);

@@ -54,8 +54,6 @@ StatusDetails details_of(const LocalEngine& engine) {
 }
 
 Status on_status(LocalEngine& engine, const StatusRequest& request, const Tell& tell) {
-  P2P_TRY(check_command_version(request));
-
   const engine::NetworkConfig& config = engine.network().config();
   AgentStatus status{.services = service_rows(engine.network().node()),
                      .zone = config.zone,

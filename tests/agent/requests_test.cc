@@ -34,11 +34,13 @@ TEST_CASE("the agent lists the keys without effect that a command of 0.8.0 sends
 
 TEST_CASE("a command before 0.8.0 is refused") {
   const std::string tag_of_0_8 = "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
-  CHECK(check_command_version({.brief = tag_of_0_8}).has_value());
+  CHECK(check_command_version(StatusRequest{tag_of_0_8}).has_value());
   CHECK(own_requests_tag() != tag_of_0_8);  // or it would ask again, without its tag
-  CHECK(check_command_version({.brief = "another", .version = "1.0.0"}).has_value());
-  for (const char* brief : {"", "another"})
-    CHECK(check_command_version({.brief = brief}).error().cause == Cause::kUnsupported);
+  CHECK(check_command_version(StatusRequest{"another", "1.0.0"}).has_value());
+  CHECK(check_command_version(PinRequest{"id"}).has_value());
+  for (const json& old : {json(StatusRequest{}), json(StatusRequest{"another"}),
+                          json{{"op", "fetch"}}, json{{"op", "pin"}}})
+    CHECK(check_command_version(old).error().cause == Cause::kUnsupported);
 }
 
 TEST_CASE("what an agent would skip is not asked of it, and the person hears why") {

@@ -170,6 +170,7 @@ add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Opt
 add_e2e_classes(transfer/real_sizes SystemCalls Connections LargeManifest)
 add_e2e_classes(troubleshooting/doctor Healthy Broken Sources Bottlenecks Firewall BesideLastRelease)
 add_e2e_classes(upgrade/released Peers Agents Names)
+add_e2e_classes(upgrade/too_old Roles FirstRelease Cluster)
 add_e2e_classes(upgrade/stored Stored1cb07e5+ NewStore)
 add_e2e_classes(upgrade/stored_hosts Host1cb07e5+)
 add_e2e_classes(upgrade/downgrade Files1cb07e5+ Host1cb07e5+ Written)

@@ -185,7 +185,7 @@ class SkippedStore(Attempts):
         with socket.socket(socket.AF_UNIX) as command, command.makefile("r") as lines:
             command.settimeout(DEADLINE)
             command.connect(host.env["P2P_AGENT"])
-            request = {"op": "fetch", "url": url, "has_fallback": True, "store_only": False}
+            request = {"op": "fetch", "url": url, "tell_open": True, "has_fallback": True, "store_only": False}
             command.sendall(json.dumps(request).encode() + b"\n")
             self.assertIn("ready", (json.loads(line)["event"] for line in lines))
 

@@ -89,7 +89,7 @@ class Grants(Hosts):
             self.pod.run("fetch", grant.replace("#", f"/t={address}/s={address}#"), "-o", "got")
             bait.setblocking(False)
             self.assertRaises(BlockingIOError, bait.accept)
-        self.assertIn("needs encryption", self.request(op="fetch", link=grant, pin=True)[-1]["message"])
+        self.assertIn("needs encryption", self.request(op="fetch", tell_open=True, link=grant, pin=True)[-1]["message"])
         self.assertFalse(self.node.listed()["model"]["pinned"])
 
     def test_the_pod_verifies_manifest_and_data(self):
@@ -317,7 +317,7 @@ class Grants(Hosts):
         self.assert_refused(self.pod.start("fetch", self.grant(link), "-o", "got"), (REFUSED, "--for"))
         grant = self.grant(link, "--for", "1h")
         self.assert_fetched(self.pod.start("fetch", grant, "-o", "got"), self.model, self.folder / "got")
-        self.assertIn("needs encryption", self.request(op="fetch", link=grant, encrypted=True)[-1]["message"])
+        self.assertIn("needs encryption", self.request(op="fetch", tell_open=True, link=grant, encrypted=True)[-1]["message"])
         self.node.agent.wait_line(self.node.agent.err, lambda line: "refused 127.0.0.1: grant" in line)
 
     @needs_fuse

@@ -298,7 +298,7 @@ class Sizes(Scenario):
     def test_abandoned_urls_do_not_pile_up(self):
         host = self.agent("a")
         with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as waiting:
-            request = json.dumps({"op": "fetch", "url": f"http://127.0.0.1:{silent.getsockname()[1]}/f"})
+            request = json.dumps({"op": "fetch", "tell_open": True, "url": f"http://127.0.0.1:{silent.getsockname()[1]}/f"})
             for _ in range(64):  # they take all threads, so that the abandoned ones stay queued
                 waiting.enter_context(self.send(host, request + '\n{"ping": true}')).recv(1000)
             for _ in range(1100):

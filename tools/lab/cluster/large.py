@@ -53,8 +53,8 @@ def contents(bed: BusyTestbed, agents: Agents, options: argparse.Namespace) -> N
     def move(number: int) -> None:
         source = bed.sources / str(number)
         source.write_bytes(os.urandom(1000))
-        link = call(bed, SEEDER, op="seed", path=str(source))["link"]
-        if pathlib.Path(call(bed, FETCHER, op="fetch", link=link)["data"]).read_bytes() != source.read_bytes():
+        link = call(bed, SEEDER, op="seed", tell_refused=True, path=str(source))["link"]
+        if pathlib.Path(call(bed, FETCHER, op="fetch", tell_open=True, link=link)["data"]).read_bytes() != source.read_bytes():
             raise Failed(f"wrong bytes for content {number}")
 
     def serves_all() -> bool:
