@@ -734,8 +734,9 @@ class Commands(Agents):
 
     def test_nonsense_over_the_socket_is_answered_and_harms_nothing(self):
         self.agent("host")
-        for said in (b"\n", b"{}\n", b"[" * 60_000 + b"\n", b'{"op":"dance"}\n', b'{"op":"pin","id":7}\n',
-                     b'{"op":"fetch"}\n', b'{"op":"fetch","link":"p2p://x"}\n', b'{"op":"seed","path":"relative"}\n',
+        for said in (b"\n", b"{}\n", b"[" * 60_000 + b"\n", b'{"op":"dance"}\n', b'{"op":"pin","owner":"","id":7}\n',
+                     b'{"op":"fetch"}\n', b'{"op":"fetch","tell_open":true,"link":"p2p://x"}\n',
+                     b'{"op":"seed","tell_refused":true,"path":"relative"}\n',
                      b'{"op":"rm","id":"0123"}\n', b"\xff\xfe\n"):
             with socket.socket(socket.AF_UNIX) as client:
                 client.settimeout(DEADLINE)
@@ -761,7 +762,7 @@ class Commands(Agents):
                 return json.loads(lines.readline()) | {"key_of_a_later_version": 1}
 
         self.agent("host")
-        for respond, code in ((with_a_new_key, OK), (lambda _: {"event": "done"}, MALFORMED)):
+        for respond, code in ((with_a_new_key, OK), (lambda _: {"event": "done", "understands": 7}, MALFORMED)):
             with socket.socket(socket.AF_UNIX) as server:
                 (self.folder / "other.sock").unlink(missing_ok=True)
                 server.bind(str(self.folder / "other.sock"))

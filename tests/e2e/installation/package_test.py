@@ -60,7 +60,7 @@ class Package(EndToEnd):
                     "usr/share/bash-completion/completions/p2p",
                     "usr/share/fish/vendor_completions.d/p2p.fish",
                     "usr/share/zsh/vendor-completions/_p2p",
-                    "usr/share/doc/p2p/changelog.gz", "usr/share/doc/p2p/copyright",
+                    "usr/share/doc/p2p/CHANGELOG.md", "usr/share/doc/p2p/changelog.gz", "usr/share/doc/p2p/copyright",
                     *(f"usr/share/man/man1/{page}" for page in pages),
                     *(f"usr/share/p2p/deploy/{path.relative_to(DEPLOY).as_posix()}" for path in DEPLOYED)]
         found = [path.relative_to(self.root).as_posix() for path in self.root.rglob("*")

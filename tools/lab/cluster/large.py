@@ -43,7 +43,7 @@ def call(bed: BusyTestbed, host: str, **request: object) -> dict[str, str]:
         agent.settimeout(120)
         agent.connect(f"{bed.folder}/{host}.sock")
         agent.sendall(json.dumps(request).encode() + b"\n")
-        last: dict[str, str] = next(event for event in map(json.loads, agent.makefile()) if event.get("event") not in ("progress", "waiting"))
+        last: dict[str, str] = next(event for event in map(json.loads, agent.makefile()) if event.get("event") not in ("progress", "waiting", "open"))
     if last.get("event") not in ("done", "ready"):
         raise Failed(str(last))
     return last
