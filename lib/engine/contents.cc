@@ -171,6 +171,8 @@ void Contents::restore(Left left) {
   const bool is_closed_now = follow_keys(left.record, context_.network) && had_secret;
   const bool is_changed = (had_key || is_closed_now) && context_.is_daemon;
   transfer.edit().load(std::move(left), is_changed, *context_.store_time());
+  if (is_changed) transfer.edit().flush();  // the old record may have a cluster key
+
   if (entry.is_unknown) {
     net::log_warn(entry.title(), " is not served: ", entry.problem.text,
                   entry.is_unreadable ? ". It is kept until the file can be read"

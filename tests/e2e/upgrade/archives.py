@@ -2,7 +2,6 @@
 
 import base64
 import re
-import signal
 import tarfile
 
 from tests.kit.checkout import ROOT
@@ -61,13 +60,12 @@ class Archive(Hosts):
         self.tracker_flags = ("--tracker", self.tracker(*self.key_flags)[1])
 
     def assert_start_removes_key(self, name, *flags, complete):
-        """The agent is killed, so that a clean stop does none of the work."""
+        """The agent must not wait for its stop, which may be a crash."""
         store, key = self.folder / name, self.folder / "cluster.key"
         self.assertNotEqual(files_with_key(store, key), [])
         self.use_stored_key()
         self.open_store(name, *self.network_flags, *flags, complete=complete)
-        self.host.agent.stop(signal.SIGKILL)
-        self.assertEqual(files_with_key(store, key), [])
+        wait_until(lambda: not files_with_key(store, key), "no file has the key", self.host.agent)
 
     def seed_again(self, name):
         """A seeder of the content under its first secret. It lies elsewhere than it did then."""
