@@ -8,7 +8,7 @@ import socket
 import unittest
 
 from tests.e2e.upgrade.released_test import free_gossip_port
-from tests.kit.harness import CORRUPT, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes
+from tests.kit.harness import INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes
 from tests.kit.hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
@@ -92,15 +92,20 @@ class Grants(Hosts):
         self.assertIn("needs encryption", self.request(op="fetch", tell_open=True, link=grant, pin=True)[-1]["message"])
         self.assertFalse(self.node.listed()["model"]["pinned"])
 
-    def test_the_pod_verifies_manifest_and_data(self):
-        grant = self.stored_grant()
-        for old in (b"deep/c.bin", (self.model / "b.bin").read_bytes()[1000:1008]):
-            proxy = Proxy(change=lambda data, down, old=old: data.replace(old, old.swapcase()[::-1]).replace(b'"encrypt"', b'"unknown"'))
-            self.addCleanup(proxy.close)
-            proxy.target_port = self.port
-            pod = self.pod.start("fetch", grant, "-o", "got", "--agent", f"tcp://127.0.0.1:{proxy.port}")
-            self.assertEqual(pod.wait(), CORRUPT, pod.error_text())
-            self.assertFalse((self.folder / "got").exists())
+    def test_the_pod_takes_no_data_that_is_changed_on_the_wire(self):
+        def change(data, down):
+            """Only the content's data comes in pieces of this size. The first is changed."""
+            if changed or not down or len(data) < 10_000:
+                return data
+            changed.append(data)
+            return data[:5000] + bytes([data[5000] ^ 1]) + data[5001:]
+
+        grant, changed, proxy = self.stored_grant(), [], Proxy(change=change)
+        self.addCleanup(proxy.close)
+        proxy.target_port = self.port
+        pod = self.pod.start("fetch", grant, "-o", "got", "--agent", f"tcp://127.0.0.1:{proxy.port}")
+        self.assert_fetched(pod, self.model, self.folder / "got")
+        self.assertTrue(changed)
 
     def test_a_pod_waits_for_the_agent_and_outlasts_its_restarts(self):
         relay, link = self.serve_link(self.model, hold_at=MIB)

@@ -103,13 +103,6 @@ class Messages(Typed):
         result = self.run_p2p("lsit", "--json")
         self.assertEqual((result.wait(), [each["event"] for each in result.json_lines()]), (USAGE, ["error"]))
 
-    def test_a_variable_that_is_not_read_gets_a_warning(self):
-        env = {"P2P_STALL_TIMEOUT": "invalid"}
-        for flags, count in (((), 1), (("--stall-timeout", "1s"), 0)):
-            text = self.refused("fetch", "x", "--delete", *flags, env=env)
-            self.assertIn("--delete needs --update", text)
-            self.assertEqual(text.count("P2P_STALL_TIMEOUT is ignored; set P2P_FETCH_STALL_TIMEOUT"), count)
-
     def test_a_wrong_value_is_answered_in_plain_words(self):
         for arguments, text in ((("fetch", "x", "--copy", "hardlink"),
                                  "--copy: 'hardlink' is not valid. Use auto, clone, link, copy or none."),

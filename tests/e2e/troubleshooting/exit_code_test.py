@@ -108,7 +108,7 @@ class ExitCodes(EndToEnd):
     def test_answers_of_an_agent_that_make_no_sense(self):
         _, link = self.seed(self.source)
         for arguments in (["list"], ["status"], ["link", "0123"], ["seed", self.source], ["fetch", link, "-o", "got"]):
-            for answer in (b'{"event":"done"}\n', b'{"event":7}\n', b"[]\n", b'{"event":"error","exit_code":"x","message":[]}\n'):
+            for answer in (b'{"event":"done","understands":7}\n', b'{"event":7}\n', b"[]\n", b'{"event":"error","exit_code":"x","message":[]}\n'):
                 with socket.socket(socket.AF_UNIX) as server, self.subTest(arguments=arguments, answer=answer):
                     (self.folder / "other.sock").unlink(missing_ok=True)
                     server.bind(str(self.folder / "other.sock"))
