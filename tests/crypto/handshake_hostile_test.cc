@@ -215,8 +215,9 @@ TEST_CASE("ciphers of a later version are passed over") {
                                     random_keys(random));
     responder.set_psk(psk);
     REQUIRE(responder.read_message(ByteView(initiator.take_output()).subspan(6)).has_value());
-    Bytes message;
-    REQUIRE(responder.write_message(offer, message).has_value());
+    Bytes payload = offer, message;
+    payload.push_back(0x80 | static_cast<std::uint8_t>(Ability::kSupported));
+    REQUIRE(responder.write_message(payload, message).has_value());
     CHECK(initiator.on_bytes(framed(message)).has_value() == agreed);
     CHECK(initiator.complete() == agreed);
   }

@@ -19,6 +19,5 @@ TEST_CASE("doctor warns at four fifths of a limit") {
   for (agent::ListedAgent& host : listing.hosts) ++host.replicas;
   const Findings findings = judge_replica_limits(listing);
   REQUIRE(findings.size() == 3);
-  CHECK_THAT(findings[1].advice, !Catch::Contains("upgrade"));
-  CHECK_THAT(findings[2].advice, Catch::Contains("upgrade"));
+  CHECK_THAT(findings[2].advice, Catch::Contains("--copies 0"));
 }

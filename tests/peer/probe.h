@@ -45,7 +45,7 @@ struct Probe {
   void join(ConnectionId connection, Bitfield theirs) {
     PeerId peer;
     peer.bytes[0] = static_cast<std::uint8_t>(connection);
-    swarm.on_connected(connection, peer, {}, now);
+    swarm.on_connected(connection, peer, now);
     say(connection, Chunks{std::move(theirs)});
   }
   void say(ConnectionId connection, Message message) {

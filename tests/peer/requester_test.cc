@@ -60,20 +60,16 @@ TEST_CASE("Requester: many contents from one peer go through their slow start to
   CHECK(contents.back().ledger.live() == 4);
 }
 
-TEST_CASE_METHOD(OneDownload,
-                 "Requester: the priority is sent when it changes, and not to the first release") {
-  const Neighbour &current = content.join(1, all_but_first()),
-                  &old = content.join(2, all_but_first(), {});
+TEST_CASE_METHOD(OneDownload, "Requester: the priority is sent when it changes") {
+  const Neighbour& current = content.join(1, all_but_first());
   requester.set_priority(Priority::kBackground);
   requester.update({});
-  CHECK(current.live == 2);
-  CHECK(old.live == 2);
+  CHECK(current.live > 0);
   CHECK(content.sent_to<Urgency>(current) == std::vector{Urgency{Priority::kBackground}});
   // Requests that wait there already move up too.
   requester.set_priority(Priority::kBlocked);
   requester.update({});
   CHECK(content.sent_to<Urgency>(current).back() == Urgency{Priority::kBlocked});
-  CHECK(content.sent_to<Urgency>(old).empty());
 }
 
 TEST_CASE("Requester: requests that queue at the seeder leave space for other neighbours") {

@@ -26,7 +26,7 @@ class ThreeHolders {
       for (ConnectionId holder = 1; holder <= 3; ++holder) {
         PeerId peer;
         peer.bytes[0] = static_cast<std::uint8_t>(holder);
-        swarm.on_connected(holder, peer, {}, now_);
+        swarm.on_connected(holder, peer, now_);
         swarm.on_message(holder, Chunks{Bitfield(chunks, true)}, now_);
       }
     }

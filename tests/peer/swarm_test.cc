@@ -42,7 +42,7 @@ void answer(Probe& probe, ConnectionId seeder, std::size_t request, ChunkIndex c
 
 TEST_CASE("a new neighbour is sent Chunks, and nothing before it has sent its own") {
   Probe probe = fetcher();
-  probe.swarm.on_connected(1, PeerId{}, {}, probe.now);
+  probe.swarm.on_connected(1, PeerId{}, probe.now);
   probe.drain();
   REQUIRE(probe.actions.size() == 1);
   CHECK(probe.said<Chunks>(1).at(0).have == nothing());
@@ -102,8 +102,8 @@ TEST_CASE("what an incomplete neighbour lacks is not asked of it") {
 
 TEST_CASE("the next request goes to the neighbour with the least load") {
   Probe probe = fetcher();
-  probe.swarm.on_connected(1, PeerId{}, {}, probe.now);
-  probe.swarm.on_connected(2, PeerId{}, {}, probe.now);
+  probe.swarm.on_connected(1, PeerId{}, probe.now);
+  probe.swarm.on_connected(2, PeerId{}, probe.now);
   probe.say(1, Chunks{nothing()});
   probe.say(1, Have{{}, 50});
   probe.say(2, Chunks{bits(kCount, {0, 1, 2, 3, 4, 5, 6, 7})});
@@ -209,7 +209,7 @@ TEST_CASE("protocol violations end the connection, each with its text") {
   Probe probe = seeder();
   auto text_for = [&, next = ConnectionId{1}](std::vector<Message> messages) mutable {
     const ConnectionId connection = next++;
-    probe.swarm.on_connected(connection, PeerId{}, {}, probe.now);
+    probe.swarm.on_connected(connection, PeerId{}, probe.now);
     for (Message& message : messages) probe.say(connection, std::move(message));
     if (probe.bye_reason(connection)) CHECK(probe.bye_reason(connection) == ByeReason::kViolation);
     return probe.bye(connection);
@@ -525,7 +525,7 @@ TEST_CASE("a chunk that cannot be read is given up, and everyone told") {
   CHECK(probe.said<Reject>(2).size() == 2);
   CHECK(probe.bye(2).empty());
   // Whoever comes later hears of it in Chunks, and of what was lost before it was ready.
-  probe.swarm.on_connected(3, PeerId{}, {}, probe.now);
+  probe.swarm.on_connected(3, PeerId{}, probe.now);
   probe.swarm.on_chunk_unreadable(1, 7, probe.now);
   probe.drain();
   CHECK_FALSE(probe.said<Chunks>(3).at(0).have.test(6));
@@ -560,7 +560,7 @@ TEST_CASE("keep-alives go out, and a silent neighbour is dropped") {
 
 TEST_CASE("a neighbour that still fetches the manifest may be silent for longer") {
   Probe probe = seeder();
-  probe.swarm.on_connected(1, PeerId{}, {}, probe.now);
+  probe.swarm.on_connected(1, PeerId{}, probe.now);
   probe.say(1, ManifestRequest{});  // the node's, but a sign of life
   probe.wait(seconds(300));
   CHECK(probe.bye(1).empty());

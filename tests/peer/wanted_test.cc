@@ -166,7 +166,7 @@ TEST_CASE("On demand all is completed when the last chunk was read") {
 
 TEST_CASE("A read may begin before a new neighbour has listed its chunks") {
   Probe probe(10, Bitfield(10));
-  probe.swarm.on_connected(1, PeerId(), {}, probe.now);
+  probe.swarm.on_connected(1, PeerId(), probe.now);
   probe.swarm.set_reading({7}, probe.now, true);
   probe.say(1, Chunks{Bitfield(10, true)});
   REQUIRE(probe.said<Request>(1).size() == 1);

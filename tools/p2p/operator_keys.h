@@ -18,7 +18,7 @@ Result<replica::Operators> operators_of(const std::vector<std::string>& ids, boo
 void add_operator_key_option(CommandSpec& command, NetworkOptions& options);
 
 // Sets the keys that sign the order: those of a publisher, of --operator-key, of `p2p init`, or
-// else this user's own. It stays unsigned if there is none, or if the agent is too old for it.
+// else this user's own. It stays unsigned if there is none.
 Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options);
 
 }  // namespace p2p::cli

@@ -49,7 +49,7 @@ class Beside(Hosts):
         return tracker, address
 
 
-class Peers(Beside):
+class Peers:
     def test_an_old_seeder(self):
         link = self.old.start("seed", self.data).first_line()
         self.assert_names_the_step(self.new.start("fetch", link, "-o", "got", *SHORT), UNREACHABLE)
@@ -69,7 +69,7 @@ class Peers(Beside):
         self.assertIn(("tracker", "older"), [(each["check"], each["cause"]) for each in doctor.json_lines() if "check" in each])
 
 
-class Roles(Peers):
+class Roles(Peers, Beside):
     def test_an_old_host_at_a_new_tracker(self):
         tracker, address = self.start_tracker(self.new)
         seeder = self.old.start("seed", self.data, "--tracker", address)
@@ -96,7 +96,7 @@ class Roles(Peers):
         self.assertIn("data", self.new.listed())
 
 
-class FirstRelease(Peers):
+class FirstRelease(Peers, Beside):
     commit = "1cb07e5"
 
     def test_an_old_command(self):
