@@ -27,6 +27,7 @@ add_executable(p2p
   p2p/network_options.cc
   p2p/operator_keys.cc
   p2p/options.cc
+  p2p/process_list.cc
   p2p/progress_line.cc
   p2p/service_store.cc
   p2p/service_text.cc
@@ -60,6 +61,7 @@ add_executable(p2p
   p2p/services/images_options.cc
   p2p/services/kubernetes_command.cc
   p2p/services/node_command.cc
+  p2p/services/store_mode.cc
   p2p/services/tracker_command.cc
   p2p/setup/completion_command.cc
   p2p/setup/init_command.cc

@@ -19,6 +19,7 @@ set(topics
   folders/tree
   folders/volumes
   guarantees/limits
+  guarantees/local_users
   guarantees/process
   guarantees/refusal
   guarantees/safety

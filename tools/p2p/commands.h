@@ -114,7 +114,9 @@ void print_listening(const Endpoint& address, bool json);
 // ADDR:PORT to listen at, with the flag's name in the error. ":7000" and "*:7000" are all addresses
 // of this host, "localhost:7000" is its loopback.
 Result<Endpoint> parse_place(const std::string& flag, const std::string& text);
-// The same of --listen. Without a text, any free port of all addresses.
+// The same for a port that serves data without authentication: a port alone is on loopback.
+Result<Endpoint> parse_local_place(const std::string& flag, const std::string& text);
+// As parse_place(), of --listen. Without a text, any free port of all addresses.
 Result<Endpoint> parse_listen(const std::string& text);
 // A zone's name (base/zone.h).
 Result<std::string> parse_zone(const std::string& text);

@@ -8,6 +8,7 @@
 #include <cstdlib>
 #include <exception>
 #include <new>
+#include <span>
 #include <sstream>
 #include <string>
 #include <system_error>
@@ -24,6 +25,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/help_text.h"
+#include "tools/p2p/process_list.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -173,13 +175,15 @@ Words typed;
 
 constexpr FlagChecks kFlagChecks{unrelated_variable, flag_warning};
 
-int run_command_line() {
+int run_command_line(std::span<char* const> arguments) {
+  typed.assign(arguments.begin(), arguments.end());
   Program program;
   if (typed.empty()) {
     print(help_text({&program.app}, help_columns()));
     return kUsage;
   }
   const auto asked = read_command_line(program.app, typed, kFlagChecks);
+  hide_secret_arguments(arguments);
   if (!asked) print_json_error(kUsage, asked.error().message, asked.error().cause);
   if (!asked && origins().logs_json) {
     net::set_log_format(net::LogFormat::kJson);
@@ -222,9 +226,8 @@ int main(int argc, char** argv) {
   cli::give_freed_memory_back();
   init_crypto();
   net::raise_descriptor_limit();
-  cli::typed.assign(argv + std::min(argc, 1), argv + argc);
 
-  const int code = cli::run_command_line();
+  const int code = cli::run_command_line({argv + std::min(argc, 1), argv + argc});
   const Status answered = cli::flush_answer();
   if (answered) return code;
   const int lost = cli::fail(answered.error());

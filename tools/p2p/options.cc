@@ -42,6 +42,10 @@ std::string trimmed(const std::string& text) {
   return std::string(absl::StripAsciiWhitespace(text));
 }
 
+bool is_bare_port(const std::string& text) {
+  return !text.empty() && text.find_first_not_of("0123456789") == text.npos;
+}
+
 // Where a link may have been broken into lines, and how long more of it is waited for.
 constexpr int kNextLineMs = 200;
 
@@ -138,8 +142,7 @@ void print_listening(const Endpoint& address, bool json) {
 
 Result<Endpoint> parse_place(const std::string& flag, const std::string& given) {
   std::string text = trimmed(given);
-  // A port alone.
-  if (!text.empty() && text.find_first_not_of("0123456789") == text.npos) text = ":" + text;
+  if (is_bare_port(text)) text = ":" + text;
   const std::size_t colon = text.rfind(':');
   const std::string host = text.substr(0, colon);
   if (colon != text.npos && (host.empty() || host == "*")) {
@@ -157,13 +160,18 @@ Result<Endpoint> parse_place(const std::string& flag, const std::string& given) 
       "; write it like 0.0.0.0:7000, [::]:7000 or 127.0.0.1:0 (0: any free port)");
 }
 
+Result<Endpoint> parse_local_place(const std::string& flag, const std::string& text) {
+  const std::string port = trimmed(text);
+  return parse_place(flag, is_bare_port(port) ? "127.0.0.1:" + port : text);
+}
+
 Result<Endpoint> parse_listen(const std::string& text) {
   return text.empty() ? node::default_listen_endpoint() : parse_place("--listen", text);
 }
 
 Result<HttpAddresses> parse_http_addresses(const std::string& http, const std::string& metrics) {
   HttpAddresses where;
-  if (!http.empty()) P2P_SET(where.all, parse_place("--http", http));
+  if (!http.empty()) P2P_SET(where.all, parse_local_place("--http", http));
   if (!metrics.empty()) P2P_SET(where.metrics, parse_place("--metrics", metrics));
   if (where.all && where.metrics && where.all->port != 0 &&
       where.all->port == where.metrics->port &&

@@ -257,7 +257,7 @@ std::uint64_t Catalog::block_bytes() const {
 Status Catalog::make_place(const ContentId& content) const {
   if (make_folder(folder_of(content), 0700)) return {};
   // Operators empty a running store to free its disk.
-  P2P_TRY(make_folder(folder_, 0750));
+  P2P_TRY(make_folder(folder_, 0700));  // its group may be that of all users
   P2P_TRY(make_folder(folder_ / kContents, 0755));
   P2P_TRY(make_folder(folder_ / kRemoved, 0700));
   return make_folder(folder_of(content), 0700);

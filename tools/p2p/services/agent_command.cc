@@ -41,6 +41,7 @@
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/service_store.h"
 #include "tools/p2p/services/images_options.h"
+#include "tools/p2p/services/store_mode.h"
 
 namespace p2p::cli {
 namespace {
@@ -266,6 +267,7 @@ Status AgentDaemon::start() {
     return usage_error("--uniform-access needs --cluster-key");
   if (const Status writable = try_store(store_); !writable)
     return explain_unusable_store(store_, writable.error());
+  P2P_TRY(close_store(store_));
   NetworkOptions network = options_;
   if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
   P2P_ASSIGN(engine_, start_local_engine(loop_, network, {}, config));
@@ -468,7 +470,8 @@ void add_agent(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kNetwork);
   add_flag_option(*command, "--http ADDR:PORT", options->http,
                   "Serve /content/ID, /metrics, /healthz and /readyz here, like 127.0.0.1:7948. "
-                  "Any client that knows a content's id can read it. Off by default")
+                  "A port alone is on loopback. Any client that knows a content's id can read it. "
+                  "Off by default")
       ->group(FlagGroup::kHttp);
   add_flag_option(
       *command, "--metrics ADDR:PORT", options->metrics,

@@ -8,7 +8,8 @@ namespace p2p::cli {
 void add_images_options(CommandSpec& command, ImagesOptions& options) {
   add_flag_option(command, "--images ADDR:PORT", options.listen,
                   "Serve a registry mirror for this host's containerd, Docker, Podman or CRI-O "
-                  "here, like 127.0.0.1:7949; see `p2p images setup`. Off by default")
+                  "here, like 127.0.0.1:7949; see `p2p images setup`. A port alone is on loopback. "
+                  "Off by default")
       ->group(FlagGroup::kMirror)
       ->frequent();
   add_list_option(command, "--registry HOST[=URL]", options.registries,
@@ -38,7 +39,7 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
     return usage_error(flag + " configures the registry mirror, and needs --images");
   }
   images::MirrorConfig config;
-  P2P_ASSIGN(config.listen, parse_place("--images", options.listen));
+  P2P_ASSIGN(config.listen, parse_local_place("--images", options.listen));
   config.serves_remembered_tags = !options.forgets_tags;
   if (!options.registries.empty()) config.registries.clear();
   for (const std::string& text : options.registries) {

@@ -184,7 +184,7 @@ void add_tracker(CommandSpec& app, Run& run) {
       ->range(0u, node::kMaxHandshakesPerSecond);
   add_flag_option(*command, "--http ADDR:PORT", options->http,
                   "Serve the status page, /metrics, /healthz and /readyz here, without "
-                  "authentication. Off by default");
+                  "authentication. A port alone is on loopback. Off by default");
   add_flag_option(
       *command, "--metrics ADDR:PORT", options->metrics,
       "Serve only /metrics, /healthz and /readyz here, like 0.0.0.0:9090. Off by default");
