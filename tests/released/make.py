@@ -252,6 +252,8 @@ class Maker(Hosts):
         (config / "tracker.toml").write_text(f'[tracker]\nlisten = "{address}"\n')
         first.env = {"XDG_CONFIG_HOME": str(config.parent), "XDG_STATE_HOME": str(first.folder / "state")}
         invite = first.run("init", "--json").json_lines()[0]["invite"]
+        if invite.startswith("p2p-invite://v2/"):  # it would expire
+            invite = first.run("init", "--for", "never", "--json").json_lines()[0]["invite"]
         tracker = first.start("tracker", "--config", config / "tracker.toml")
         tracker.first_line()
         flags = ("--tracker", address, "--cluster-key", config / "cluster.key")

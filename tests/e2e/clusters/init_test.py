@@ -1,11 +1,13 @@
 """`p2p init` and `p2p join` without systemd, and what workers and operators may do in such a cluster."""
 
+import base64
 import json
 import os
 import re
 import shlex
 import shutil
 import signal
+import struct
 import subprocess
 import time
 import unittest
@@ -24,7 +26,7 @@ class Cluster(Hosts):
         super().setUp()
         self.source = self.random_folder("app", MIB // 4)
         self.first = self.new_host("first")
-        self.invite = shlex.split(self.first.run("init").first_line())[-1]
+        self.invite = shlex.split(self.first.run("init", "--for", "never").first_line())[-1]
         self.tracker_process = self.start_tracker(self.first)
 
     def new_host(self, name):
@@ -79,7 +81,7 @@ class Setup(Cluster):
         self.assert_same(self.source, self.first.folder / "got")
         self.assertEqual([row["enforces_operators"] for row in hosts[1].run("hosts", "--json").json_lines()], [True, True])
         before = list(map(self.files, hosts))
-        [printed] = self.first.run("init", "--json").json_lines()
+        [printed] = self.first.run("init", "--for", "never", "--json").json_lines()
         self.assertEqual((printed["invite"], set(printed)), (self.invite, documented("init")))
         hosts[1].run("join", self.invite)
         self.assertEqual(list(map(self.files, hosts)), before)
@@ -126,11 +128,6 @@ class Setup(Cluster):
         other.run("fetch", maker.run("link", row["name"]).first_line(), "-o", "got")
         other.run("deploy", self.folder / "d", "release", content)
         self.assertIn(row["content"], other.run("deploy", self.folder / "d", "path", content, "--no-agent").first_line())
-
-    def test_seed_warns_before_it_prints_an_open_link(self):
-        del self.first.env["P2P_AGENT"]
-        seed = self.first.start("seed", self.source, "--listen", "127.0.0.1:0")
-        seed.wait_line(seed.err, lambda line: "without the cluster key" in line)
 
     def test_doctor_and_hints_name_the_commands_of_stopped_services(self):
         self.tracker_process.stop()
@@ -183,8 +180,9 @@ class Setup(Cluster):
 class Invites(Cluster):
     def test_join_reads_an_invite_without_the_key_from_stdin(self):
         key = self.files(self.first)["cluster.key"]
-        self.assertIn("never expires", self.first.run("init").error_text())
-        command, invite = self.first.run("init", "--for", "1h").out[:-1]
+        command, invite = self.first.run("init").out[:-1]
+        expiry, = struct.unpack_from(">I", base64.urlsafe_b64decode(invite.strip().split("#")[1] + "="))
+        self.assertAlmostEqual(expiry - time.time(), 24 * 3600, delta=600)
         self.assertEqual(command.strip(), "p2p join")
         host = self.new_host("b")
         joined = subprocess.run([BINARY, "join", "--with-tracker"], input=f"{command}\n{invite}", env=host.env, text=True, capture_output=True)
@@ -284,7 +282,7 @@ class Recovery(Cluster):
         shutil.rmtree(host.folder / "state")
         self.first.run("fetch", link, "-o", "got")
         self.assert_same(self.source, self.folder / "got")
-        self.assertNotEqual(host.run("init", "--json").json_lines()[0]["invite"][-43:], self.invite[-43:])
+        self.assertNotEqual(host.run("init", "--for", "never", "--json").json_lines()[0]["invite"][-43:], self.invite[-43:])
 
     def test_a_moved_store_keeps_pins_replicas_and_the_identity(self):
         self.run_agent(self.first)

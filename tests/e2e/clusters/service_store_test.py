@@ -51,7 +51,8 @@ class Service(EndToEnd):
             stat -c %U:%G:%a '100% data/p2p'; cat {DROP_IN} /etc/p2p/agent.toml
             : >/run/systemctl.log; script -qec 'p2p init' /dev/null; cat /run/systemctl.log""")
         for expected in ("p2p:p2p:750", 'RequiresMountsFor="/srv/100%% data/p2p"', 'ReadWritePaths="-/srv/100%% data/p2p"',
-                         'store = "/srv/100% data/p2p"', 'replica-space = "100MiB"', "`sudo p2p join`)\np2p join '", "\nsudo p2p join '"):
+                         'store = "/srv/100% data/p2p"', 'replica-space = "100MiB"',
+                         "`sudo p2p join`)\np2p join\np2p-invite:", "\nsudo p2p join\np2p-invite:"):
             self.assertIn(expected, said)
         self.assertNotIn("restart", said)
 

@@ -765,7 +765,7 @@ class InitAndJoin:
     def set_up(self) -> str:
         """Returns the command that joins with both trackers."""
         first, second, third = self.logins
-        join = first.run("sudo p2p init").strip()
+        join = first.run("sudo p2p init --for never").strip()
         check(shlex.split(join)[:2] == ["p2p", "join"], f"init prints {join!r}")
         join_both = second.run(f"sudo ./{join} --with-tracker").strip()
         check(all(login.host.address in join_both for login in (first, second)), f"join --with-tracker prints {join_both!r}")

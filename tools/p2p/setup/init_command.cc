@@ -40,6 +40,7 @@ namespace {
 constexpr const char* kTrackerAddressName = "tracker-address";
 constexpr const char* kUsualTrackerListen = ":7000";
 constexpr Duration kJoinTimeout = std::chrono::seconds(5);
+constexpr Duration kDefaultInviteLifetime = std::chrono::hours(24);
 constexpr std::size_t kMaxInviteBytes = 2 * kMaxLinkBytes;
 constexpr const char* kAdvertiseAdvice =
     ". If this host knows it by another address, run `p2p init --advertise HOST` there for a new "
@@ -208,11 +209,7 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
   if (options.lifetime_seconds > 0)
     invite.expire_at(std::time(nullptr) + 1 + static_cast<std::int64_t>(options.lifetime_seconds));
   if (options.with_tracker && expires && invite_expiry(invite.key) <= std::time(nullptr))
-    net::log_warn("the invite has expired for new hosts; `p2p init --for 1h` prints a new one");
-  if (options.with_tracker && !expires)
-    tell(
-        "the invite has the cluster key, and never expires; `p2p init --for 1h` prints one that "
-        "does");
+    net::log_warn("the invite has expired for new hosts; `p2p init` prints a new one");
   if (options.json) {
     nlohmann::json json = {{"folder", setup.folder()}, {"commands", commands}};
     if (options.with_tracker) json["invite"] = invite.to_string();
@@ -273,7 +270,7 @@ Result<Secret> cluster_key_of(const Invite& invite, const HostFiles& host) {
     if (key) return key;
     if (why.code != ErrorCode::kRefused) why = key.error();
   }
-  if (why.code == ErrorCode::kRefused) why.message += "; `p2p init --for 1h` prints a new invite";
+  if (why.code == ErrorCode::kRefused) why.message += "; `p2p init` prints a new invite";
   if (why.code == ErrorCode::kUnreachable) why.message += kAdvertiseAdvice;
   return why;
 }
@@ -431,6 +428,12 @@ Result<int> join_cluster(const JoinOptions& options) {
   return kOk;
 }
 
+std::string read_invite_lifetime(std::string& text) {
+  if (text != "never") return seconds_from(1)(text);
+  text = "0";
+  return "";
+}
+
 void add_join_options(CommandSpec& command, JoinOptions& options) {
   add_option(command, "--advertise HOST", options.advertised,
              "The name or address at which other hosts reach this host's tracker; by default "
@@ -447,11 +450,13 @@ void add_init(CommandSpec& app, Run& run) {
       add_command(app, run, "init", init_cluster,
                   "Make a secure cluster with this host as its first, and print an invite");
   add_join_options(*command, *options);
+  options->lifetime_seconds = to_seconds(kDefaultInviteLifetime);
   add_option(*command, "--for", options->lifetime_seconds,
-             "Print an invite that expires after this time, like 1h, and holds no key")
-      ->time(seconds_from(1));
+             "The invite expires after this time, like 1h; 24h by default. With `never` it holds "
+             "the cluster key itself")
+      ->time(read_invite_lifetime);
   command->footer(
-      "Example:\n  sudo p2p init --for 1h\n\nRun it again for another invite. If the cluster's "
+      "Example:\n  sudo p2p init\n\nRun it again for another invite. If the cluster's "
       "trackers are lost, it sets one up on this host.");
 }
 
