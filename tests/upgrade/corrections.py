@@ -23,3 +23,9 @@ CORRECTIONS = []
 
 def correction(**fields):
     return lambda function: CORRECTIONS.append(Correction(function, **fields))
+
+
+@correction(step="Pass `--tracker` or `--join` when you renew a grant", gain="a revoked grant stays revoked", refuses=True, final=True)
+def a_renewal_needs_the_revocations(step):
+    is_renewal = step.words[0] == "issue" and step.words[3].startswith("$grant")
+    return is_renewal and step.words[2] == "laptop" and not step.has("--tracker") and step.is_about_output()

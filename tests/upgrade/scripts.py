@@ -160,9 +160,10 @@ class Author:
     # Grants
 
     def issue(self, source, is_revocable):
-        """The host asks its agent, and the laptop has only the cluster key."""
-        name = self.new("grant")
-        return name, f"issue {name} {self.rng.choice(('host', 'laptop'))} {source}{' --for 1h' * is_revocable}"
+        """The host asks its agent, and the laptop has the cluster key, and mostly names the tracker."""
+        name, host = self.new("grant"), self.rng.choice(("host", "laptop"))
+        names_tracker = host == "laptop" and self.rng.random() < 0.9
+        return name, f"issue {name} {host} {source}{' --for 1h' * is_revocable}{' --tracker 127.0.0.1:7000' * names_tracker}"
 
     def grant(self, source=None):
         if self.used:

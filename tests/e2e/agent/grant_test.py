@@ -129,7 +129,7 @@ class Grants(Hosts):
 
     def test_neither_a_grant_nor_its_data_cross_the_wire_in_clear(self):
         shared = self.stored_grant()
-        individual = self.grant(shared, "--for", "1h")
+        individual = self.grant(shared, "--for", "1h", *self.tracker_flags)
         proxy = Proxy()
         self.addCleanup(proxy.close)
         proxy.target_port, self.pod.env["P2P_AGENT"] = self.port, f"tcp://127.0.0.1:{proxy.port}"
@@ -157,7 +157,7 @@ class Grants(Hosts):
             self.assertEqual(admin.start("grant", "--revoke", wrong).wait(), USAGE)
 
     def test_a_revocation_reaches_an_agent_that_was_down_and_outlasts_the_tracker(self):
-        grant = self.grant(self.stored_grant(), "--for", "1h")
+        grant = self.grant(self.stored_grant().split("#")[0], "--for", "1h")
         tracker = next(each for each in self.processes if "tracker" in each.process.args)
         self.pod.run("fetch", grant, "-o", "first")
         self.node.agent.stop(signal.SIGKILL)
@@ -169,7 +169,7 @@ class Grants(Hosts):
             self.assert_refused(self.pod.start("fetch", grant, "-o", "got"), (REFUSED, "is revoked"))
             tracker.stop()
             self.node.agent.stop()
-        self.assert_refused(admin.start("grant", "--revoke", self.grant(grant, "--for", "1h")), (UNREACHABLE, "revoked on this host"))
+        self.assert_refused(admin.start("grant", "--revoke", self.grant(grant.split("#")[0], "--for", "1h")), (UNREACHABLE, "revoked on this host"))
 
     def states(self, host, *flags):
         return {row["grant_id"]: row["state"] for row in host.run("grant", "--list", "--json", *flags).json_lines()}
@@ -222,15 +222,16 @@ class Grants(Hosts):
             self.publisher.run("grant", "--revoke", grant, *self.network_flags)
         wait_until(lambda: len(self.states(self.publisher, *self.network_flags)) == 2, "the short grants have expired")
         admin, laptop = Host(self, "admin").start_agent(*self.network_flags), Host(self, "laptop")
-        for host, flags in ((admin, ()), (admin, self.key_flags), (laptop, self.network_flags), (self.publisher, self.key_flags)):
+        for host, flags in ((admin, ()), (admin, self.key_flags), (laptop, self.network_flags)):
             for grant in (revoked_and_expired, revoked):
                 self.assert_refused(host.start("grant", grant, "--for", "1h", *flags), (REFUSED, "is revoked"))
             host.run("grant", expired, "--for", "1h", *flags)
-        self.assert_refused(laptop.start("grant", expired, "--for", "1h", *self.key_flags), (OK, "cannot tell whether"))
+        self.assert_refused(self.publisher.start("grant", revoked, "--for", "1h", *self.key_flags), (REFUSED, "is revoked"))
+        self.assert_refused(laptop.start("grant", expired, "--for", "1h", *self.key_flags), (USAGE, "cannot tell whether.*pass --tracker"))
         laptop.env["P2P_TRACKER"] = self.tracker_flags[1]
         self.assert_refused(laptop.start("grant", revoked, "--for", "1h", *self.key_flags), (REFUSED, "is revoked"))
 
-    def test_a_renewal_with_the_key_needs_only_a_tracker_that_is_named_for_it(self):
+    def test_no_grant_is_renewed_without_the_list_of_revocations(self):
         link, address = self.serve_link(self.model)[1], self.tracker_flags[1]
         valid, revoked = (self.grant(link, "--for", "1h") for _ in range(2))
         self.start_node()
@@ -239,20 +240,20 @@ class Grants(Hosts):
         self.publisher.run("keygen", "-o", "other.key")
         foreign = self.tracker("--cluster-key", "other.key")[1]
         self.stop_tracker()
-        laptop, offline = Host(self, "laptop"), (OK, "renewing grant .* offline")
-        cases = [(laptop, valid, (), {"P2P_TRACKER": tracker}, offline) for tracker in (address, foreign, "not an address")] + [
-            (laptop, valid, (), {"P2P_JOIN": f"127.0.0.1:{free_gossip_port()}"}, offline),
-            (self.node, valid, (), {"P2P_TRACKER": address}, offline),
-            (laptop, valid, self.tracker_flags, {}, (UNREACHABLE, "cannot tell whether")),
+        laptop, unknown = Host(self, "laptop"), (UNREACHABLE, "cannot tell whether")
+        cases = [
+            (laptop, valid, (), {"P2P_TRACKER": address}, unknown),
+            (laptop, valid, (), {"P2P_JOIN": f"127.0.0.1:{free_gossip_port()}"}, unknown),
+            (self.node, valid, (), {"P2P_TRACKER": address}, unknown),
+            (laptop, valid, self.tracker_flags, {}, unknown),
             (laptop, valid, ("--tracker", foreign), {}, (REFUSED, "cannot tell whether")),
-            (laptop, valid, (), {"P2P_GRANT_TRACKER": address}, (UNREACHABLE, "cannot tell whether")),
             (self.publisher, revoked, (), {"P2P_TRACKER": address}, (REFUSED, "is revoked")),
             (self.node, revoked, (), {"P2P_TRACKER": address}, (REFUSED, "is revoked"))]
         # Most of them wait for a timeout, so they run at once.
         started = [self.start("grant", grant, "--for", "1h", *flags, *self.key_flags, env=host.env | env) for host, grant, flags, env, _ in cases]
         for process, (*_, outcome) in zip(started, cases):
             self.assert_refused(process, outcome)
-            self.assertEqual(process.out[0] is not None and process.out[0].startswith("p2p://"), outcome == offline)
+            self.assertEqual(process.out, [None])
 
     def stop_tracker(self):
         next(each for each in self.processes if "tracker" in each.process.args).stop()

@@ -1,6 +1,5 @@
 // p2p grant: prints, revokes or lists the links that open one content at an agent's grant port.
 #include <algorithm>
-#include <array>
 #include <nlohmann/json.hpp>
 
 #include "agent/grant.h"
@@ -82,40 +81,15 @@ Status check_not_revoked_here(const agent::GrantId& id) {
   return {};
 }
 
-// P2P_TRACKER and P2P_JOIN do not count: a host may have set them for other commands.
-bool names_cluster_for_grant() {
-  return std::ranges::any_of(std::array{"--tracker", "--join"}, [](const char* flag) {
-    return !origin_of(flag).empty() && !origins().host_wide.contains(flag);
-  });
-}
-
-// Whether the failure of a renewal's check says nothing about the grant itself.
-bool is_inconclusive(const Error& failure, const GrantOptions& options, bool asked_agent) {
-  if (failure.code != ErrorCode::kRefused) return failure.code != ErrorCode::kInterrupted;
-  // An agent knows of revocations even if its trackers refuse it.
-  if (asked_agent) return false;
-  // Trackers of another cluster refuse the plain list too.
-  const auto listed = revoked_ids(options, std::nullopt, std::nullopt);
-  return !listed && listed.error().code == ErrorCode::kRefused;
-}
-
-// The key alone suffices for a renewal, so the cluster must respond only if the user has named it.
 // If the list of revocations is full, a grant that expired over a day ago cannot be renewed.
 Status check_not_revoked_in_cluster(const agent::GrantId& id, const GrantOptions& options) {
   const auto found = agent_for_revocations(options);
   if (!found) net::log_warn("running without the agent: " + found.error().message);
   const auto agent = found ? *found : std::nullopt;
-  const auto revoked = revoked_ids(options, agent, id);
-  if (!revoked) {
-    if (names_cluster_for_grant() || !is_inconclusive(revoked.error(), options, agent.has_value()))
-      return revoked.error();
-    net::log_warn("renewing grant ", id.hex(), " offline: ", revoked.error().message,
-                  "; pass --tracker or --join to fail instead");
-  } else if (!*revoked) {
-    net::log_warn("cannot tell whether grant ", id.hex(),
-                  " was revoked on another host; pass --tracker or --join to check");
-  }
-  return {};
+  P2P_ASSIGN(const auto revoked, revoked_ids(options, agent, id));
+  if (revoked) return {};
+  return usage_error("cannot tell whether grant ", id.hex(),
+                     " was revoked; pass --tracker or --join to reach the list of revocations");
 }
 
 Result<Link> grant_of(const Link& link, const GrantOptions& options) {
