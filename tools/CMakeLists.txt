@@ -52,6 +52,7 @@ add_executable(p2p
   p2p/replicas/image_replication.cc
   p2p/replicas/images_command.cc
   p2p/replicas/import_command.cc
+  p2p/replicas/only_copies.cc
   p2p/replicas/origin_replication.cc
   p2p/replicas/replica_call.cc
   p2p/replicas/replicas_command.cc

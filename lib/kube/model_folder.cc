@@ -102,6 +102,10 @@ Status move_tree(const fs::path& from, const fs::path& to) {
 
 bool ModelFolder::exists() const { return may_exist(folder_); }
 
+bool ModelFolder::has_pinned(const std::string& version) const {
+  return path_exists(folder_ / ".pins" / version).value_or(false);
+}
+
 bool ModelFolder::is_root_deleted() const {
   struct stat status {};
   return stat(folder_.parent_path().c_str(), &status) == 0 && status.st_nlink == 0;

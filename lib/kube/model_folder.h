@@ -33,6 +33,8 @@ class ModelFolder {
   // Whether the root was deleted on the node. A container's mount then stays empty and unwritable.
   bool is_root_deleted() const;
   void add_metrics(http::MetricsText& metrics) const;
+  // Whether the content's pin is ours.
+  bool has_pinned(const std::string& version) const;
   // Creates the missing folders, and excludes all other users until the result is closed. The
   // functions below need the lock, except for the last two.
   Result<Fd> lock() const;

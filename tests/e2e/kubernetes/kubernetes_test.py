@@ -436,6 +436,13 @@ class Drain(Kubernetes):
             self.assertEqual((self.pre_stop(), self.is_draining()), expected, node)
         self.assertTrue(self.marker.exists())
 
+    def test_a_manual_pin_does_not_hold_up_the_hook(self):
+        self.start_tracker()
+        self.start_agent()
+        self.on_agent("fetch", self.on_agent("seed", self.random_file("only-copy", 1000)), "--store-only", "--pin", "--json")
+        self.api.set_node(self.CORDONED)
+        self.assertEqual((self.pre_stop(), self.is_draining()), (OK, True))
+
     def test_the_drain_of_an_operator_is_not_undone(self):
         self.start_tracker()
         self.start_agent()

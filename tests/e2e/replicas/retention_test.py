@@ -342,6 +342,43 @@ class Drain(Fleet):
         first.run("drain", "--undo")
         self.ci_run("replicate", link, "--copies", 3, "--wait")
 
+    def pinned_only_copy(self, host):
+        link = self.serve_link(self.source)[1]
+        host.run("fetch", link, "--store-only", "--pin")
+        self.stop_seeder()
+        return link
+
+    def test_a_manual_pin_needs_a_copy_on_a_host_that_stays(self):
+        first, second = self.holder(), self.holder()
+        link, only_copy = self.pinned_only_copy(first), (USAGE, "only copy of 1 pinned content: app .*--force")
+        self.assert_refused(first.start("drain"), only_copy)
+        self.assertFalse(self.replica_status(first)["draining"])
+
+        second.run("fetch", link, "--store-only", "--pin")
+        wait_until(lambda: first.start("drain").wait() == OK, "the tracker lists the second copy")
+        wait_until(lambda: self.hosts()[first.address]["state"] == "draining", "the tracker knows of the drain")
+        self.assert_refused(second.start("drain"), only_copy)
+        self.assertEqual(second.run("drain", "--force", "--json").json_lines()[-1]["unreplicated"], ["app"])
+
+    def test_a_running_seeder_is_another_copy(self):
+        first = self.holder()
+        first.run("fetch", self.serve_link(self.source)[1], "--store-only", "--pin")
+        first.run("drain")
+
+    def test_a_replica_request_saves_a_manual_pin(self):
+        first, _ = self.holder(), self.holder()
+        link = self.pinned_only_copy(first)
+        first.run("replicate", "app", "--copies", 1, "--wait")
+        first.run("drain")
+        first.agent.stop(signal.SIGKILL)
+        self.assert_fetchable(link)
+
+    def test_a_manual_pin_is_not_given_up_while_the_tracker_is_down(self):
+        first = self.holder()
+        self.pinned_only_copy(first)
+        self.tracker_process.stop()
+        self.assert_refused(first.start("drain"), (UNREACHABLE, "cannot tell whether other hosts have"))
+
     def test_each_drain_verifies_the_other_copies_again(self):
         first = self.holder()
         link = self.ci_run("seed", self.source, "--copies", 1).first_line()

@@ -9,6 +9,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
+#include "tools/p2p/replicas/only_copies.h"
 #include "tools/p2p/replicas/replica_call.h"
 
 namespace p2p::cli {
@@ -20,7 +21,7 @@ constexpr std::size_t kShownUnreplicated = 5;
 struct DrainOptions : NetworkOptions {
   std::vector<std::string> host;  // at most one; an empty name must not drain this host
   double timeout_seconds = 0;
-  bool undo = false, json = false;
+  bool undo = false, force = false, json = false;
 };
 
 std::string drain_text(const agent::DrainProgress& left) {
@@ -55,6 +56,9 @@ Result<int> drain_this_host(const DrainOptions& options) {
     warn_of_no_effect(flag, "without a HOST");
   P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   P2P_TRY(replica::check_agent(agent));
+  const bool checks_pins = !options.undo && !options.force;
+  std::set<std::string> replicas;
+  if (checks_pins) P2P_TRY(check_pins_have_copies(agent, replicas));
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return std::make_unique<client::Call>(
         callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
@@ -78,6 +82,10 @@ Result<int> drain_this_host(const DrainOptions& options) {
     return done.error().reworded(
         "interrupted; this host goes on draining until `p2p drain --undo`");
   P2P_TRY(done);
+  // The other copies may have gone meanwhile, as when their hosts drain too.
+  if (const Status kept = checks_pins ? check_pins_have_copies(agent, replicas) : Status(); !kept)
+    return kept.error().reworded(kept.error().message,
+                                 ". This host takes no replicas until `p2p drain --undo`");
   options.json ? print_json_event(*done) : log_drained(*done);
   return kOk;
 }
@@ -161,6 +169,8 @@ void add_drain(CommandSpec& app, Run& run) {
                  "Fail if this host is not drained within this time, like 20m; no limit by default")
       ->time(seconds_from(0));
   add_option(*command, "--undo", options->undo, "Let this host take replicas again");
+  add_option(*command, "--force", options->force,
+             "Drain this host even if it has the only copy of a pinned content");
   add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
