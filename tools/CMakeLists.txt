@@ -20,6 +20,7 @@ add_executable(p2p
   p2p/flag_warnings.cc
   p2p/grant_port.cc
   p2p/host_setup.cc
+  p2p/joined_cluster.cc
   p2p/json_output.cc
   p2p/limit_options.cc
   p2p/main.cc

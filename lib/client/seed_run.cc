@@ -14,7 +14,7 @@ namespace {
 constexpr double kRepairSeconds = 30;
 
 Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop, const Client& agent,
-                                                         const Link& link) {
+                                                         engine::Request request) {
   Status outcome;
   net::Lifetime waiting;  // the handle outlives this call
   const std::function<void(const Status&)> end = waiting.guard([&](const Status& how) {
@@ -24,7 +24,7 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop, const 
 
   const engine::Events events{.on_complete = [end](const auto&) { end({}); },
                               .on_failed = [end](const Error& why) { end(as_lost_agent(why)); }};
-  auto handle = AgentEngine(loop, agent).open({link}, events);
+  auto handle = AgentEngine(loop, agent).open(std::move(request), events);
   on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
   loop.run();
 
@@ -85,14 +85,14 @@ Status SeedRun::seed_from_store(engine::SeedRequest request) {
   Link open = *request.link;
   open.trackers = closed.trackers;
   open.seeders = local.network().addresses();
-  auto stored = fetch_into_store(loop_, agent, open);
+  auto stored = fetch_into_store(loop_, agent, {open});
   // A copy that the store had already may be the very thing that the agent cannot read.
   if (stored && seeding->uploads().sent_bytes == 0)
     if (const auto intact = verify_stored(agent, closed.content.hex(), kRepairSeconds); !intact)
       stored = intact.error();
   // An agent puts a stored content under its key when it is requested without a secret.
   if (stored && !given && !agent.status().key_hints.empty())
-    stored = fetch_into_store(loop_, agent, closed);
+    stored = fetch_into_store(loop_, agent, {closed});
 
   local.stop(Duration::zero(), [&] { loop_.stop(); });
   loop_.run();
@@ -106,7 +106,17 @@ Status SeedRun::seed_from_store(engine::SeedRequest request) {
   P2P_ASSIGN(stored_, std::move(stored));
   P2P_ASSIGN(const Link link, link_of(agent, closed.content.hex()));
   seeded_ = {link, true};
+  status_ = {};
   return {};
+}
+
+// A request's limits apply while it is open, also after it is complete.
+Status SeedRun::limit_agent(const net::BandwidthLimits& limits) {
+  engine::Request request{.source = engine::StoredSource{seeded_.link.content.hex()}};
+  request.limits = limits;
+  P2P_ASSIGN(stored_, fetch_into_store(loop_, *callee_.agent, std::move(request)));
+  loop_.on_termination([this](int signal) { on_signal_(signal); });
+  return status_;
 }
 
 // By its id, since the agent would search the peers of a link for a content that it has dropped.

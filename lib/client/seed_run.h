@@ -21,6 +21,8 @@ class SeedRun {
   // agent fetches it, so the command needs no cluster key. The agent then serves the content under
   // its cluster key, unless the request's link has a secret.
   Status seed_from_store(engine::SeedRequest request);
+  // Has the agent apply these limits to the seeded content, for as long as this run lasts.
+  Status limit_agent(const net::BandwidthLimits& limits);
 
   const Callee& callee() const { return callee_; }  // for run_call()
   const std::optional<Client>& agent() const { return callee_.agent; }
@@ -45,7 +47,7 @@ class SeedRun {
   Callee callee_;
   std::unique_ptr<engine::Engine> engine_;
   std::unique_ptr<engine::SeedHandle> handle_;
-  std::unique_ptr<engine::Handle> stored_;    // protects an import from eviction
+  std::unique_ptr<engine::Handle> stored_;    // protects an import, and carries the limits
   std::shared_ptr<const Manifest> manifest_;  // if this process seeds
   engine::Seeded seeded_;
   Status status_ = interrupted_error("interrupted");  // the latest event of seed()

@@ -15,6 +15,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/grant_port.h"
 #include "tools/p2p/host_setup.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 
@@ -134,7 +135,7 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   if (origin::is_url(source.text)) request.source = engine::UrlSource{source.text};
   P2P_TRY(check_request(request));
   if (names_grant_port(options.agent)) return plan_granted_job(source, std::move(request), options);
-  Job job{.request = std::move(request), .has_cluster_key = !options.cluster_key.empty()};
+  Job job{.request = std::move(request)};
   if (use == AgentUse::kIfCompatible && !demands_agent(options.agent))
     job.bypass = engine::Bypass::kAlways;
   P2P_ASSIGN(job.agent, choose_agent(options, use, LimitScope::kRequest));
@@ -148,8 +149,11 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
         !origin_of("--stall-timeout").empty() && !origins().host_wide.contains("--stall-timeout");
   }
   P2P_TRY(check_request(job.request, job.is_blob));
+  NetworkOptions own = options;
+  use_joined_cluster(own, job.request);
+  job.has_cluster_key = !own.cluster_key.empty();
   if (!job.agent) {
-    warn_of_stopped_agent(job.request, options);
+    warn_of_stopped_agent(job.request, own);
     return job;
   }
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
@@ -205,9 +209,12 @@ engine::FindEngine OwnEngine::finder(std::vector<HostPort> members) {
 
 client::StartEngine engine_starter(const NetworkOptions& options) {
   return [&options](net::Loop& loop, const Job& job) {
+    NetworkOptions own = options;
+    // The copies of peers say nothing about the present state of a URL.
+    if (const Link* const link = job.request.link()) use_joined_cluster(own, *link);
     return job.request.demand == engine::Demand::kManifest
-               ? start_observer(loop, options, job.members())
-               : start_local_engine(loop, options, job.members());
+               ? start_observer(loop, own, job.members())
+               : start_local_engine(loop, own, job.members());
   };
 }
 

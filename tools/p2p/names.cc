@@ -9,6 +9,7 @@
 #include "os/key_file.h"
 #include "release/agent_names.h"
 #include "release/name_client.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
@@ -58,9 +59,11 @@ Result<release::OpenSession> name_sessions(const NetworkOptions& options,
   return direct_sessions(options);
 }
 
-Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
+Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& given,
                                         const std::optional<client::Client>& agent,
                                         Duration timeout) {
+  NetworkOptions options = given;
+  use_joined_cluster(options, link);
   P2P_ASSIGN(release::OpenSession open, name_sessions(options, agent));
   release::OpenSession fallback;
   if (agent && !agent->is_remote() && !demands_agent(options.agent))

@@ -7,7 +7,7 @@ import signal
 from tests.chaos.data import CONTENTS, FOLDERS, read_tree, write_tree
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.processes import Daemon
-from tests.chaos.verdict import KEPT, LIVENESS, check, eventually
+from tests.chaos.verdict import ACCESS, KEPT, LIVENESS, check, eventually
 from tests.kit.harness import OK
 
 ATTACKS = {"purge": ("0", "--purge"), "withdraw": ("0",), "lower": ("1",), "expire": ("2", "--for", "1s")}
@@ -101,6 +101,40 @@ def worker_purges_and_replays(world, item, attack, amnesia):
                   "a worker has destroyed a replica", host.run("list"))
     finally:
         for daemon in (*agents, tracker):
+            if daemon.up:
+                daemon.stop(signal.SIGKILL)
+
+
+@step(0.2, item=FOLDERS, agent=YES_NO)
+def limited_seed_is_pinned_and_drained(world, item, agent):
+    """A joined host's link needs the key, with or without its agent. The only pin of it must stop a drain."""
+    first, holder, outsider = [world.new_host() for _ in range(3)]
+    tracker = configure(first, "tracker", listen=first.http)
+    agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store) for host in (first, holder)]
+    write_tree(first.folder / "app", CONTENTS[item])
+    seeder = Daemon(first, lambda: ["seed", first.folder / "app", "--up-limit", "50MB/s"], "stop with Ctrl-C")
+    invite = json.loads(first.succeed("init", "--json").out)["invite"]
+    try:
+        tracker.start()
+        holder.succeed("join", invite)
+        holder.store.mkdir(mode=0o777, exist_ok=True)
+        for daemon in (*agents[agent == "no":], seeder):
+            daemon.start()
+        check(holder.store.stat().st_mode & 0o007 == 0, ACCESS, "a store is open to other users", agents[1].process)
+
+        link = seeder.process.out.decode().split()[0]
+        process = outsider.run("fetch", link, "-o", outsider.folder / "got", "--no-agent", "--stall-timeout", "1")
+        check(process.code != OK, ACCESS, "a host without the key fetches the seed of a joined host", process)
+        holder.succeed("fetch", link, "--store-only", "--pin")
+        for daemon in (seeder, agents[0]):
+            if daemon.up:
+                daemon.stop(signal.SIGKILL)
+
+        process = holder.run("drain")
+        check(process.code != OK, KEPT, "drain succeeds while a pin is the only copy", process)
+        holder.succeed("drain", "--force")
+    finally:
+        for daemon in (seeder, *agents, tracker):
             if daemon.up:
                 daemon.stop(signal.SIGKILL)
 

@@ -9,6 +9,7 @@
 #include "client/query_client.h"
 #include "net/log.h"
 #include "os/key_file.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/standard_streams.h"
@@ -91,10 +92,13 @@ Result<agent::QueryResult> query(const QueryOptions& options, agent::ClusterQuer
   const bool is_lookup = request.kind == QueryKind::kLookup;
   P2P_ASSIGN(request.link, link_of_query(options, is_lookup, agent));
   P2P_ASSIGN(request.join, parse_join(options.gossip.join, request.link.members));
-  P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
+  QueryOptions own = options;
+  if (!agent && is_lookup) use_joined_cluster(own, request.link);
+  if (!agent && !is_lookup) use_joined_cluster(own, request.join);
+  P2P_ASSIGN(request.trackers, parse_trackers(is_lookup ? own.trackers : options.trackers));
   request.timeout_seconds = options.timeout_seconds;
   P2P_ASSIGN(auto result,
-             agent ? query_through(*agent, options, request) : query_directly(options, request));
+             agent ? query_through(*agent, options, request) : query_directly(own, request));
   for (const std::string& warning : result.warnings) net::log_warn(warning);
   if (options.json)
     for (nlohmann::json row : result.rows) {

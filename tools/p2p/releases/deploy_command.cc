@@ -17,6 +17,7 @@
 #include "net/terminal_text.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/releases/deploy_options.h"
@@ -98,13 +99,14 @@ Status print_history(const release::ReleasesFolder& folder, bool json) {
 
 // An engine would blame the link, although the command may have none, or rely on its agent's key.
 Status check_access(const Result<release::Backend>& backend, const std::optional<Link>& link,
-                    const DeployCommandOptions& options) {
+                    NetworkOptions options) {
   if (link && link->secret) return {};
   if (const auto agent = backend ? backend->engine_agent() : std::nullopt) {
     if (link || !agent->status().key_hints.empty()) return {};
     return malformed_error("the agent does not have it, and fetching it from peers needs its link");
   }
 
+  if (link) use_joined_cluster(options, *link);
   if (!options.cluster_key.empty()) return {};
   if (!backend) return malformed_error("the agent is down: ", backend.error().message);
   if (!link)
@@ -146,6 +148,7 @@ class DeployRun {
       if (found) named.link = *found;
     }
     const Link link = named.link.value_or(Link{named.id});
+    use_joined_cluster(network_, link);
     backend.own_engine = engine_.finder(link.members);
     may_linger_ = !backend.uses_agent;
     if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which keeps seeding");
@@ -272,7 +275,8 @@ class DeployRun {
   FetchLine line_;
   net::Loop loop_;
   net::JobThreads thread_{loop_, 1, release::kFolderJobsTimeout};
-  OwnEngine engine_{loop_, options_};
+  NetworkOptions network_ = options_;
+  OwnEngine engine_{loop_, network_};
   std::unique_ptr<engine::Handle> fetched_;
   std::optional<release::Deployment> deployment_;
   bool may_linger_ = false;

@@ -11,6 +11,8 @@
 #include "release/known_names.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/host_setup.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
@@ -63,7 +65,8 @@ std::function<void(const HostReport&)> report_printer() {
 }
 
 // Without its agent, a follower may lack the cluster key. Calls `on_up` once an agent appears that
-// the follower would have chosen at its start, unless it has reached a tracker by itself.
+// the follower would have chosen at its start, unless it has reached a tracker by itself. On a
+// joined host it always can, but belongs to the agent all the same.
 class AgentWatch {
  public:
   AgentWatch(net::Loop& loop, InstallOptions options, const release::Follower& follower,
@@ -79,7 +82,7 @@ class AgentWatch {
   static constexpr Duration kInterval = std::chrono::seconds(4);
 
   void check() {
-    if (follower_.has_reached_owner()) return;
+    if (follower_.has_reached_owner() && !joined_folder()) return;
     if (!follower_.is_running_command() && agent_listens(options_.agent))
       if (const auto backend = choose_backend(options_, net::Loop::now()))
         return backend->uses_agent ? on_up_() : void();
@@ -107,7 +110,9 @@ Result<FollowerEnd> run_follower(const FollowOptions& options, const NameLink& l
   P2P_SET(config.backend, std::move(backend));
   const auto agent = config.backend.engine_agent();
   if (agent && config.zone.empty()) P2P_SET(config.zone, parse_zone(agent->status().zone));
-  P2P_ASSIGN(config.open_session, name_sessions(options, agent));
+  NetworkOptions network = options;
+  use_joined_cluster(network, link);
+  P2P_ASSIGN(config.open_session, name_sessions(network, agent));
   config.deploy.command_options = {follower_child(), from_seconds(options.then_timeout_seconds),
                                    release::CommandOptions::Output::kCopy};
   config.deploy.restores = config.deploy.unpins_for_space = true;
@@ -118,7 +123,7 @@ Result<FollowerEnd> run_follower(const FollowOptions& options, const NameLink& l
   if (options.json) config.on_report = report_printer();
 
   net::Loop loop;
-  OwnEngine engine(loop, options);
+  OwnEngine engine(loop, network);
   config.backend.own_engine = engine.finder(link.members);
   if (!agent) P2P_TRY(config.backend.own_engine());
   release::Follower follower(loop, std::move(folder), std::move(config));

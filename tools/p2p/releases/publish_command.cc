@@ -20,6 +20,7 @@
 #include "storage/scan/walk.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
@@ -137,7 +138,16 @@ Result<std::optional<client::Client>> agent_for_publish(const PublishOptions& op
   if (options.seed.paths.empty()) return choose_agent(options.seed, AgentUse::kIfCompatible);
   // This process seeds its stdin, so the name must be in a cluster that it can reach by itself.
   if (options.seed.paths.front() == "-") return std::optional<client::Client>();
-  return choose_agent(options.seed);
+  return choose_seeding_agent(options.seed, AgentUse::kIfRunning);
+}
+
+// The name's link has only the addresses of the flags, if there are any, as it does with an agent.
+Status publish_in_joined_cluster(SeedOptions& options) {
+  if (options.agent.never && !options.wants_copies()) return {};
+  const std::vector<std::string> named = options.trackers;
+  P2P_TRY(require_joined_cluster(options));
+  if (!named.empty() || !options.gossip.join.empty()) options.trackers = named;
+  return {};
 }
 
 Result<NameLink> link_to_publish(const PublishOptions& options, const release::PublisherKey& key,
@@ -294,7 +304,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
     return run.explain(kept.error());
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
 
-  if (run.agent() || options.seed.wants_copies()) {
+  if ((run.agent() && !passes_limits_to_agent(how)) || options.seed.wants_copies()) {
     *seeding = {};
     return run_without_seeding(publisher, std::move(plan));
   }
@@ -320,6 +330,7 @@ Result<int> publish(const PublishOptions& given) {
   plan.change.starts_over = options.start_over;
   P2P_TRY(plan_rollout(options.rollout, plan.change));
   P2P_ASSIGN(const auto agent, agent_for_publish(options));
+  if (!agent) P2P_TRY(publish_in_joined_cluster(options.seed));
   P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent, plan.change));
   if (options.rollback || options.promote)
     P2P_TRY(check_target(options, agent, publisher, plan.change));

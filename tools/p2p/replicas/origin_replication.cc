@@ -4,6 +4,7 @@
 
 #include "os/temp_folder.h"
 #include "tools/p2p/engine_choice.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/operator_keys.h"
 
 namespace p2p::cli {
@@ -19,7 +20,9 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
   if (!agent) {
     P2P_ASSIGN(folder, TemporaryFolder::make("replicate"));
     engine::EngineConfig config{.cache = folder->path() / "store"};
-    P2P_ASSIGN(local, start_local_engine(loop, options, {}, std::move(config)));
+    NetworkOptions own = options;
+    use_joined_cluster(own);
+    P2P_ASSIGN(local, start_local_engine(loop, own, {}, std::move(config)));
     order.wait = true;  // the data goes with this process
   }
   order.trackers = with_tracker_ports(options.trackers);

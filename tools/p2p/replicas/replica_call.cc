@@ -14,6 +14,7 @@
 #include "replica/request.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/host_setup.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
 
@@ -117,8 +118,10 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options) {
   add_agent_options(command, options.agent, true);
 }
 
-Status check_can_replicate(const NetworkOptions& options,
-                           const std::optional<client::Client>& agent, bool link_names_owners) {
+Status check_can_replicate(const NetworkOptions& given, const std::optional<client::Client>& agent,
+                           bool link_names_owners) {
+  NetworkOptions options = given;
+  if (!agent) use_joined_cluster(options);
   bool has_owners = link_names_owners || !options.trackers.empty();
   if (agent) {
     P2P_TRY(replica::check_agent(*agent));
@@ -138,7 +141,11 @@ Result<nlohmann::json> run_call(const client::StartCall& start, const NetworkOpt
                                 const OnReplicaEvent& on_event) {
   net::Loop loop;
   std::unique_ptr<engine::LocalEngine> local;
-  if (!agent) P2P_SET(local, start_observer(loop, options, members));
+  if (!agent) {
+    NetworkOptions own = options;
+    use_joined_cluster(own);
+    P2P_SET(local, start_observer(loop, own, members));
+  }
   auto result = client::run_call({loop, agent, local.get()}, start, on_event);
   if (!local) return result;
   local->stop({}, [&] { loop.stop(); });

@@ -9,6 +9,7 @@
 #include "os/key_file.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/parser/command_line.h"
@@ -199,7 +200,9 @@ Result<int> list_grants(const GrantOptions& options) {
   return kOk;
 }
 
-Result<int> print_grant(const GrantOptions& options) {
+Result<int> print_grant(const GrantOptions& given) {
+  GrantOptions options = given;
+  if (!demands_agent(options.agent) && !agent_listens(options.agent)) use_joined_cluster(options);
   if (options.content.empty() && !options.lists)
     return usage_error("CONTENT is required, unless you pass --list");
   if (options.lists) return list_grants(options);

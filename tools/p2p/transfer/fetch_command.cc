@@ -29,6 +29,7 @@
 #include "storage/update/plan_text.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -445,6 +446,7 @@ Result<int> fetch(const FetchOptions& options) {
   if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
     link->known_manifest = kept_manifest(link->content);
   FetchOptions own = options;
+  use_joined_cluster(own, job.request);
   if (options.placement.rehashes) rehash_against_origin(job, own);
   return run_fetch(own, job, turn.get());
 }

@@ -24,6 +24,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -184,7 +185,8 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
 }
 
 // As trackers know it, which do not hear of the content itself.
-std::optional<SwarmId> swarm_of(const Link& link, const InspectOptions& options) {
+std::optional<SwarmId> swarm_of(const Link& link, NetworkOptions options) {
+  use_joined_cluster(options, link);
   const Keyring keys = read_cluster_keys(options.cluster_key).value_or({});
   const auto psk = peer_secret(link, keys.empty() ? std::nullopt : std::optional(keys[0]));
   return psk ? std::optional(swarm_id_of(link.content, *psk)) : std::nullopt;

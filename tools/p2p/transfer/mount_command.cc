@@ -18,6 +18,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/transfer/concurrent_mount.h"
 #include "tools/p2p/transfer/fetch_progress.h"
@@ -238,7 +239,8 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   return {};
 }
 
-Result<int> mount_link(const MountCommandOptions& options) {
+Result<int> mount_link(const MountCommandOptions& given) {
+  MountCommandOptions options = given;
   engine::Request request{
       .part = options.part,
       .demand = options.on_demand ? engine::Demand::kOnRead : engine::Demand::kBackground,
@@ -248,6 +250,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
   P2P_ASSIGN(Job job,
              plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
+  use_joined_cluster(options, job.request);
   // No later check can reject what a bucket has sent, so its objects are shown at once.
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
     job.is_blob = url->sha256 || !origin::scheme_traits(url->url).is_object_store;

@@ -6,7 +6,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/socket_path.h"
 #include "base/counted.h"
 #include "base/shell_word.h"
 #include "base/units.h"
@@ -24,6 +23,7 @@
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/host_setup.h"
+#include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/operator_keys.h"
@@ -76,9 +76,17 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   return source;
 }
 
+// One more seeder of an open link makes no new link, and the link's trackers may refuse a key.
+bool serves_open_link(const SeedOptions& options) {
+  if (options.link.empty()) return false;
+  const auto link = read_link(options.link);
+  return link && link->secret;
+}
+
 // Whether the seeding ends with this process, even if an agent does it.
 bool stays_in_foreground(const SeedOptions& options) {
-  return options.paths.size() > 1 && !demands_agent(options.agent) && !options.wants_copies();
+  const bool has_several_paths = options.paths.size() > 1 && !demands_agent(options.agent);
+  return (has_several_paths || passes_limits_to_agent(options)) && !options.wants_copies();
 }
 
 Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
@@ -241,6 +249,7 @@ std::string link_of_environment(const SeedOptions& options) {
 }
 
 void warn_of_bypass(const std::string& reason) {
+  if (joined_folder()) return;  // this process takes both from the host's configuration
   net::log_warn("running without the agent, and without its cluster key and trackers: " + reason);
 }
 
@@ -256,8 +265,9 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options)
     return none;
   }
   const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
-  P2P_ASSIGN(auto agent,
-             choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
+  const AgentUse use = is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning;
+  P2P_ASSIGN(auto agent, serves_open_link(options) ? choose_agent(options, use)
+                                                   : choose_seeding_agent(options, use));
   if (!agent || !stays_in_foreground(options) || !agent->status().key_hints.empty()) return agent;
   warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
   return none;
@@ -265,26 +275,27 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options)
 
 // On a host of `p2p join`, the agent cannot read a private home folder or /tmp. This process can
 // bring such files to the cluster itself.
-bool take_cluster_of(const client::Client& agent, SeedOptions& options) {
-  const auto folder = joined_folder();
-  if (!folder) return false;
-  const auto keys = read_cluster_keys(*folder / kClusterKeyName);
-  if (!keys || !shares_key(agent, *keys) || demands_agent(options.agent)) return false;
-  options.cluster_key = *folder / kClusterKeyName;
-  for (const auto& tracker : agent.status().trackers)
-    options.trackers.push_back(tracker.to_string());
-  return true;
+bool can_stand_in_for(const client::Client& agent, const SeedOptions& options) {
+  if (demands_agent(options.agent)) return false;
+  NetworkOptions own;
+  use_joined_cluster(own);
+  return shares_key(agent, read_cluster_keys(own.cluster_key).value_or({}));
 }
 
-// Whether a seed in this process lacks the key of the host's cluster only because no agent runs.
-bool misses_cluster_key(const SeedOptions& options) {
-  if (!options.cluster_key.empty() || !options.link.empty()) return false;
-  if (!joined_folder() || options.wants_copies()) return false;
-  return !options.agent.never && !agent_listens(options.agent);
+Result<Seeding> seed_in_own_process(SeedOptions options) {
+  const bool may_be_open = options.agent.never && !options.wants_copies();
+  if (!may_be_open && !serves_open_link(options)) P2P_TRY(require_joined_cluster(options));
+  if (!options.link.empty()) {
+    P2P_ASSIGN(const Link link, read_link(options.link));
+    use_joined_cluster(options, link);
+  }
+
+  if (options.wants_copies()) P2P_TRY(check_can_replicate(options, {}, !options.link.empty()));
+  return seed_in_place(options, std::nullopt);
 }
 
 // After the agent has failed to seed the paths in place.
-Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agent,
+Result<Seeding> seed_another_way(const SeedOptions& options, const client::Client& agent,
                                  const Error& why) {
   const bool stays = stays_in_foreground(options);
   const bool may_do_better =
@@ -295,7 +306,7 @@ Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agen
 
   // A release must outlast this process, in replicas or else in the agent's store.
   const bool needs_store = options.is_release && !options.wants_copies();
-  if (!needs_store && take_cluster_of(agent, options)) {
+  if (!needs_store && can_stand_in_for(agent, options)) {
     net::log_info("seeding from this process, since the agent cannot read the files");
   } else if (options.is_release || (why.cause == Cause::kPermissionDenied && !stays)) {
     net::log_info("copying the files into the agent's store, since it cannot read them");
@@ -307,7 +318,7 @@ Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agen
   } else {
     return why;
   }
-  return seed_in_place(options, std::nullopt);
+  return seed_in_own_process(options);
 }
 
 Result<int> run_seed(const SeedOptions& given) {
@@ -376,18 +387,19 @@ Result<Seeding> start_seeding(SeedOptions options) {
     options.paths = {options.piped->path().string()};
     if (options.name.empty()) options.name = kPipedName;
   }
+  P2P_ASSIGN(options.link, read_link_text(options.link));  // stdin can be read only once
   if (options.link.empty()) options.link = link_of_environment(options);
 
   P2P_ASSIGN(const auto agent, agent_for_seed(options));
-  if (!agent && misses_cluster_key(options))
-    net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
-                  agent::no_agent_error().message);
-  if (options.wants_copies())
-    P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
+  if (!agent) return seed_in_own_process(options);
+  if (options.wants_copies()) P2P_TRY(check_can_replicate(options, agent));
+  P2P_ASSIGN(const net::BandwidthLimits limits, parse_limits(options.limits));
 
   auto seeding = seed_in_place(options, agent);
-  if (seeding || !agent) return seeding;
-  return seed_another_way(options, *agent, seeding.error());
+  if (!seeding) seeding = seed_another_way(options, *agent, Error(seeding.error()));
+  if (seeding && seeding->run->agent() && passes_limits_to_agent(options))
+    P2P_TRY(seeding->run->limit_agent(limits));
+  return seeding;
 }
 
 Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
@@ -423,6 +435,11 @@ Status serve_peers(const Seeding& seeding) {
     P2P_ASSIGN(const auto manifest, run.manifest());
     summary = absl::StrCat(manifest->name, ": ", format_bytes(manifest->layout().total_bytes),
                            " in ", counted(manifest->layout().chunk_count(), "chunk", "chunks"));
+  }
+
+  if (run.handle() == nullptr) {  // the agent reports no uploads from its store
+    net::log_info("seeding ", summary, "; stop with Ctrl-C");
+    return run.serve([&run](int) { run.begin_stop(); }, nullptr);
   }
 
   SeedProgress shown(run, seeding.options.json);
