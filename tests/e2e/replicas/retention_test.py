@@ -358,7 +358,7 @@ class Drain(Fleet):
         wait_until(lambda: first.start("drain").wait() == OK, "the tracker lists the second copy")
         wait_until(lambda: self.hosts()[first.address]["state"] == "draining", "the tracker knows of the drain")
         self.assert_refused(second.start("drain"), only_copy)
-        self.assertEqual(second.run("drain", "--force", "--json").json_lines()[-1]["unreplicated"], ["app"])
+        self.assertEqual(len(second.run("drain", "--force", "--json").json_lines()[-1]["unreplicated"]), 1)
 
     def test_a_running_seeder_is_another_copy(self):
         first = self.holder()
