@@ -20,6 +20,7 @@ add_executable(p2p
   p2p/flag_warnings.cc
   p2p/grant_port.cc
   p2p/host_setup.cc
+  p2p/joined_cluster.cc
   p2p/json_output.cc
   p2p/limit_options.cc
   p2p/main.cc
@@ -27,6 +28,7 @@ add_executable(p2p
   p2p/network_options.cc
   p2p/operator_keys.cc
   p2p/options.cc
+  p2p/process_list.cc
   p2p/progress_line.cc
   p2p/service_store.cc
   p2p/service_text.cc
@@ -51,6 +53,7 @@ add_executable(p2p
   p2p/replicas/image_replication.cc
   p2p/replicas/images_command.cc
   p2p/replicas/import_command.cc
+  p2p/replicas/only_copies.cc
   p2p/replicas/origin_replication.cc
   p2p/replicas/replica_call.cc
   p2p/replicas/replicas_command.cc
@@ -60,6 +63,7 @@ add_executable(p2p
   p2p/services/images_options.cc
   p2p/services/kubernetes_command.cc
   p2p/services/node_command.cc
+  p2p/services/store_mode.cc
   p2p/services/tracker_command.cc
   p2p/setup/completion_command.cc
   p2p/setup/init_command.cc

@@ -19,6 +19,7 @@ set(topics
   folders/tree
   folders/volumes
   guarantees/limits
+  guarantees/local_users
   guarantees/process
   guarantees/refusal
   guarantees/safety
@@ -119,6 +120,7 @@ add_e2e_classes(agent/updated_target Served Mounted NotServed)
 add_e2e_classes(agent/user_paths Unmounting Publishing)
 add_e2e_classes(clusters/access Rotation KeyFile Closing BesideLastRelease)
 add_e2e_classes(clusters/init Setup Invites Recovery Operators BesideLastRelease)
+add_e2e_classes(clusters/joined Seeding OtherCommands BesideLastRelease)
 add_e2e_classes(clusters/service_store Service)
 add_e2e_classes(cp/cp Targets Habits Permissions Excludes Mounts Sources Sudo Failures Tunnels Ssh BesideLastRelease)
 add_e2e_classes(agent/dead_mount DeadMount)
