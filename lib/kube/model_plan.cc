@@ -19,8 +19,10 @@ ModelStep ModelPlan::next(const ModelState& state, Time now) {
   ModelJob job;
   if (has_version && (is_withdrawn || state.integrity != Integrity::kIntact || state.lacks_pin))
     job.repair = state.version;
+  const bool is_refresh_due = follows_source_ && now >= fetch_at_;
   // A repair goes first, so that it does not wait for a download.
-  job.fetches = job.repair.empty() && (!step.problem.empty() || now >= fetch_at_);
+  job.fetches = job.repair.empty() && (!step.problem.empty() || is_refresh_due);
+  job.keeps_version = !follows_source_ && step.problem.empty();
   const Backoff retry(std::chrono::seconds(1), step.problem.empty() ? refresh_ : kModelRetryLimit);
   const bool may_start =
       !running_ && (failures_ == 0 || now >= failed_at_ + retry.after(failures_));

@@ -35,6 +35,8 @@ struct ModelJob {
   std::string repair;
   // Fetches the source. A job also does that if the repair fails.
   bool fetches = false;
+  // The source may only restore the version in `repair`, and must not replace it.
+  bool keeps_version = false;
 };
 
 struct ModelStep {
@@ -45,13 +47,16 @@ struct ModelStep {
 
 class ModelPlan {
  public:
-  explicit ModelPlan(Duration refresh) : refresh_(refresh) {}
+  // Unless it `follows_source`, a ready model stays, and `refresh` only spaces the retries.
+  explicit ModelPlan(Duration refresh, bool follows_source = true)
+      : refresh_(refresh), follows_source_(follows_source) {}
 
   ModelStep next(const ModelState& state, Time now);
   void on_job_ended(const Status& result, Time now);
 
  private:
   Duration refresh_;
+  bool follows_source_;
   std::optional<ModelJob> running_;
   Time fetch_at_ = Time::min(), failed_at_;
   unsigned failures_ = 0;

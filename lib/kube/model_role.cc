@@ -10,6 +10,7 @@
 #include "net/log.h"
 #include "net/loop.h"
 #include "origin/environment.h"
+#include "origin/url.h"
 #include "os/remove_tree.h"
 
 namespace p2p::kube {
@@ -25,11 +26,12 @@ constexpr double kRepairTimeoutSeconds = 5;
 struct ModelSettings {
   std::string name, root, socket;
   Duration refresh{};
+  bool refreshes_prefix = false;
   std::string secret;           // the folder where it is mounted, if the model has one
   std::set<std::string> fixed;  // variables that the Secret cannot override
   friend void json_fields(auto& f, ModelSettings& r) {
     P2P_KEYS(kRequired, name, root, socket, refresh);
-    P2P_KEYS(kOptional, secret, fixed);
+    P2P_KEYS(kOptional, refreshes_prefix, secret, fixed);
   }
 };
 
@@ -41,17 +43,23 @@ std::string hash_of_source(const std::string& source, const std::vector<std::str
   return sha256_of(bytes_of(lines)).hex() + "  -\n";
 }
 
+// A bucket's prefix may be half uploaded at any time. Other sources change in one step.
+ModelPlan plan_for(const std::string& source, const ModelSettings& settings) {
+  const auto bucket = origin::parse_bucket_url(source);
+  return ModelPlan(settings.refresh, settings.refreshes_prefix || !bucket || !bucket->is_prefix());
+}
+
 // A job runs on a thread of its own, so that the files are also checked during a long download.
 class Model : public Role {
  public:
   explicit Model(const RoleContext& context)
       : settings_(context.settings),
         flags_(context.arguments),
-        source_hash_(hash_of_source(origin::first_variable({"P2P_LINK"}), flags_)),
+        source_(origin::first_variable({"P2P_LINK"})),
         wakeup_(context.wakeup),
         stop_(context.stop),
         folder_(settings_.root),
-        plan_(settings_.refresh) {}
+        plan_(plan_for(source_, settings_)) {}
 
   Pass reconcile(Time now) override {
     if (folder_.is_root_deleted())
@@ -78,8 +86,8 @@ class Model : public Role {
     for (const auto& [name, value] : entries) {
       if (settings_.fixed.contains(name) || (*secret_)[name] == value) continue;
       rotated_[name] = (*secret_)[name] = value;
-      if (name == "P2P_LINK") source_hash_ = hash_of_source(value, flags_);
-      plan_ = ModelPlan(settings_.refresh);
+      if (name == "P2P_LINK") source_ = value;
+      plan_ = plan_for(source_, settings_);
     }
     return {};
   }
@@ -91,7 +99,7 @@ class Model : public Role {
     Result<Fd> mark = has_failed_ ? folder_.mark_failing(settings_.name) : Fd();
     mark ? void(failing_ = *std::move(mark)) : pass.add(mark.error());
     const Time start = net::Loop::now();
-    P2P_ASSIGN(ModelState state, folder_.state_of(settings_.name, source_hash_));
+    P2P_ASSIGN(ModelState state, folder_.state_of(settings_.name, hash_of_source(source_, flags_)));
     pass.pause = std::max(pass.pause, kFileCheckPauseRatio * (net::Loop::now() - start));
     if (now >= pin_check_at_ && !job_.valid()) {
       pin_check_at_ = now + kPinCheckInterval;
@@ -127,7 +135,11 @@ class Model : public Role {
     std::vector<std::string> words = {"fetch", "--store-only"};
     words.insert(words.end(), flags_.begin(), flags_.end());
     P2P_ASSIGN(const nlohmann::json done, fetch(std::move(words)));
-    return install(text_at(done, "id"), source_hash_, agent);
+    if (job.keeps_version && text_at(done, "id") != job.repair)
+      return io_error(
+          "the agent has lost its copy, and the prefix has changed since; keeping the installed "
+          "version. To follow the prefix, set refreshSeconds");
+    return install(text_at(done, "id"), hash_of_source(source_, flags_), agent);
   }
 
   Result<nlohmann::json> fetch(std::vector<std::string> words) const {
@@ -169,7 +181,7 @@ class Model : public Role {
 
   const ModelSettings settings_;
   const std::vector<std::string> flags_;
-  std::string source_hash_;
+  std::string source_;
   std::optional<Variables> secret_;
   Variables rotated_;
   Wakeup& wakeup_;

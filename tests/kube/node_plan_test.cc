@@ -63,6 +63,18 @@ TEST_CASE("a model is fetched, refreshed, and ready while its origin is down") {
   CHECK(plan.next(ready, now).problem.empty());
 }
 
+TEST_CASE("a ready model that does not follow its source is never replaced") {
+  ModelState state{"v", false, true, Integrity::kIntact};
+  CHECK_FALSE(ModelPlan(600s, false).next(state, Time(6000s)).job);
+  state.lacks_pin = true;
+  CHECK(ModelPlan(600s, false).next(state, Time()).job.value().keeps_version);
+  CHECK_FALSE(ModelPlan(600s).next(state, Time()).job.value().keeps_version);
+
+  const ModelState of_other_source{"v", false, false, Integrity::kIntact};
+  const ModelJob job = ModelPlan(600s, false).next(of_other_source, Time()).job.value();
+  CHECK((job.fetches && !job.keeps_version));
+}
+
 TEST_CASE("a suspect version is withdrawn at once, also during a download") {
   ModelPlan plan(600s);
   ModelState state{"v", false, false, Integrity::kIntact};

@@ -24,6 +24,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.fuse import what_is_missing
 from tests.kit.harness import BINARY, FAILED, OK, REFUSED, EndToEnd, make_certificate
 from tests.kit.http_mock import MockHandler, MockServer
+from tests.kit.object_stores import S3
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Origin, OriginHandler
@@ -803,6 +804,23 @@ class Volumes(Rendering):
         self.assertEqual(loop.stop(), OK)
         self.assertEqual([name for name in os.listdir(self.claims) if not name.startswith(".")] + os.listdir(self.claims / ".pins"), [])
         self.assertIn("\np2p_agent_contents_pinned 0\n", get(self.ports[7948], "/metrics")[1])
+
+    def test_a_prefix_is_refreshed_only_on_request(self):
+        bucket, source = S3({}), self.random_file("weights", 1000)
+        self.addCleanup(bucket.close)
+        bucket.is_public, bucket.files["data/weights"] = True, source.read_bytes()
+        self.write("secrets/login/AWS_ENDPOINT_URL", bucket.url)
+        self.write("secrets/login/AWS_EC2_METADATA_DISABLED", "true")
+        self.await_file(model := self.start_model("s3://bucket/data/", secret="login"), source)
+        model.stop()
+
+        bucket.files["data/weights"] = b"half uploaded"
+        (self.folder / "model/state/status").unlink()
+        self.await_file(model := self.start_model("s3://bucket/data/", secret="login"), source)
+        self.assertEqual((model.stop(), len(os.listdir(self.claims / ".versions"))), (OK, 1))
+
+        source.write_bytes(b"half uploaded")
+        self.await_file(self.start_model("s3://bucket/data/", secret="login", refreshSeconds=600), source)
 
     def test_a_refused_token_shows_in_a_metric_until_the_secret_is_rotated(self):
         class Guarded(OriginHandler):

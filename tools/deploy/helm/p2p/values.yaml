@@ -64,7 +64,7 @@ models: []
 #    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., AZURE_..., or P2P_LINK in place of source
 #    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity
 #    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for buckets and hf://
-#    refreshSeconds: 600 # how often a branch, a prefix or a name is checked for a new version
+#    refreshSeconds: 600 # how often the source is checked for a new version. A bucket's prefix is checked only if you set this
 
 # The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.
 startupTaint: ""

@@ -39,6 +39,9 @@ spec:
         - name: model
           {{- include "p2p.image" $ | nindent 10 }}
           {{- $settings := dict "name" .name "refresh" (.refreshSeconds | default 600 | int) "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "report" "/state/status" }}
+          {{- if .refreshSeconds }}
+          {{- $_ := set $settings "refreshes_prefix" true }}
+          {{- end }}
           {{- if .secret }}
           {{- $_ := merge $settings (dict "secret" "/secret" "fixed" (list "P2P_AGENT" "XDG_STATE_HOME" (and .source "P2P_LINK") | compact)) }}
           {{- end }}
