@@ -83,10 +83,11 @@ struct PinChangeRequest {
   std::string owner = {};
   std::uint64_t release = 0;
   bool keeps_operator = false;
+  bool whole = false;  // refuses a part, unless it is a selection or is being fetched
   friend void json_fields(auto& f, PinChangeRequest& r) {
     P2P_KEYS(kRequired, owner);
     P2P_KEYS(kOptional, id, release);
-    P2P_KEYS(kSparse, keeps_operator);
+    P2P_KEYS(kSparse, keeps_operator, whole);
   }
 };
 using PinRequest = PinChangeRequest<"pin">;

@@ -2,8 +2,10 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/str_cat.h"
 #include "agent/responses.h"
 #include "agent/service_status.h"
 #include "base/redact.h"
@@ -129,9 +131,78 @@ Status on_suspects(LocalEngine& engine, const SuspectsRequest& request, const Te
   return {};
 }
 
-Status on_pin(LocalEngine& engine, const PinRequest& request, const Tell& tell) {
-  engine.set_pinned(request.id, {true, request.owner, request.release}, reply_to(tell));
-  return {};
+// How long a pin looks for peers with the chunks that a served target has lost.
+constexpr Duration kPinSearchTimeout = std::chrono::seconds(10);
+
+// A URL names all its stored versions, of which the latest must be whole.
+Status check_whole(const LocalEngine& engine, const std::vector<ContentId>& ids) {
+  const auto recency = [&](const ContentId& id) {
+    const engine::EntryRecord record = engine.report(id)->record;
+    return std::pair(record.last_used, record.is_complete());
+  };
+  const engine::ContentReport latest = *engine.report(std::ranges::max(ids, {}, recency));
+  const engine::EntryRecord& record = latest.record;
+
+  const bool is_arriving = record.state == engine::EntryRecord::State::kWanted;
+  if (!record.is_leftover || is_arriving || !record.detached_parts.empty()) return {};
+  return usage_error(Cause::kNotFound, "the agent has only a part of ", record.title(),
+                     "; to keep all of it, fetch it with --store-only --pin");
+}
+
+// Copies the contents that are served from a user's target into the store, and then pins them.
+// After a failed copy, the engine serves the target again.
+class PinSession : public Session {
+ public:
+  PinSession(LocalEngine& engine, PinRequest request, std::vector<ContentId> ids, Tell tell)
+      : engine_(engine),
+        request_(std::move(request)),
+        ids_(std::move(ids)),
+        tell_(std::move(tell)) {
+    copy_next();
+  }
+
+ private:
+  void copy_next() {
+    std::erase_if(ids_, [this](const ContentId& id) {
+      const auto entry = engine_.report(id);
+      return !entry || !entry->record.is_complete() || entry->record.target() == nullptr;
+    });
+    if (ids_.empty())
+      return engine_.set_pinned(request_.id, {true, request_.owner, request_.release},
+                                reply_to(tell_));
+
+    const engine::EntryRecord record = engine_.report(ids_.back())->record;
+    ids_.pop_back();
+    engine::Request request{engine::StoredSource{record.content.hex()}};
+    request.timeout = kPinSearchTimeout;
+    engine::Events events;
+    events.on_complete = [this](const engine::FetchProgress&) { copy_next(); };
+    events.on_failed = [this, record](const Error& why) {
+      tell_(why.prefixed(absl::StrCat("cannot pin ", record.title(), ", since copying it from ",
+                                      record.target()->path, " into the store has failed: ")));
+    };
+    copies_.push_back(engine_.open(std::move(request), std::move(events)));
+  }
+
+  LocalEngine& engine_;
+  const PinRequest request_;
+  std::vector<ContentId> ids_;
+  const Tell tell_;
+  std::vector<std::unique_ptr<engine::Handle>> copies_;  // prevent an eviction before the pin
+};
+
+Started on_pin(LocalEngine& engine, const PinRequest& request, const Tell& tell) {
+  // set_pinned() explains a name that matches nothing.
+  std::vector<ContentId> ids = engine.find_all(request.id).value_or({});
+  // The download of a blob needs its listing, which only a request for its URL has.
+  for (const ContentId& id : ids)
+    if (const engine::EntryRecord record = engine.report(id)->record;
+        record.is_blob() && record.target() != nullptr)
+      return usage_error(record.title(),
+                         " was fetched with --copy none; to copy it into the store, fetch its URL "
+                         "with --store-only --pin");
+  if (request.whole && !ids.empty()) P2P_TRY(check_whole(engine, ids));
+  return std::make_unique<PinSession>(engine, request, std::move(ids), tell);
 }
 
 Status on_unpin(LocalEngine& engine, const UnpinRequest& request, const Tell& tell) {

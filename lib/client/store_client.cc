@@ -1,5 +1,6 @@
 #include "client/store_client.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "engine/cache/entry_record.h"
@@ -112,6 +113,24 @@ Result<nlohmann::json> list_contents_json(const Client& agent) {
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
   return agent.ask_for<engine::Changed>(pin_request(content, change));
+}
+
+Result<engine::Changed> pin_whole(const Client& agent, const std::string& content) {
+  const agent::PinRequest request{.id = content, .whole = true};
+  const Status understood = agent.understands(request);
+  if (understood) return agent.ask_for<engine::Changed>(request);
+
+  // An agent of 0.8.0 pins whichever chunks it has stored.
+  P2P_ASSIGN(const auto rows, list_contents(agent));
+  for (const engine::ListedContent& row : rows) {
+    const bool is_target =
+        !row.source.empty() && std::ranges::count(row.owners, engine::kSeedOwner + row.source) == 0;
+    const bool is_part = row.state == "partial" && row.activity != "fetching";
+    if ((row.name == content || row.id.starts_with(content)) && (is_target || is_part))
+      return understood.error().prefixed("the store has only a part of " + row.name +
+                                         "; fetch it with --store-only --pin, since ");
+  }
+  return set_pinned(agent, content, {true});
 }
 
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content) {

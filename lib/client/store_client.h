@@ -18,6 +18,8 @@ Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
 // In these `content` is a name or an id prefix, as `p2p list` shows them.
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change);
+// The operator's pin. Fails unless the agent then keeps all of the content, or a selection of it.
+Result<engine::Changed> pin_whole(const Client& agent, const std::string& content);
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content);
 Result<agent::FoundContent> find_content(const Client& agent, const std::string& content);
 Result<Link> link_of(const Client& agent, const std::string& content);

@@ -9,7 +9,8 @@ EntryEditor::EntryEditor(const ContentId& id, EntryKind kind, Save save)
     : entry_{.record = {.content = id,
                         .state = EntryRecord::State::kPartial,
                         .added = wall_clock_seconds(),
-                        .kind = std::move(kind)},
+                        .kind = std::move(kind),
+                        .is_leftover = true},
              .started_ms = absl::ToUnixMillis(absl::Now())},
       save_(std::move(save)) {}
 
@@ -43,6 +44,7 @@ void EntryEditor::seed(EntryRecord record, std::shared_ptr<const Manifest> manif
 void EntryEditor::complete() {
   record().state = EntryRecord::State::kComplete;
   record().detached_parts.clear();
+  record().is_leftover = false;
   entry_.is_repairing = false;
 }
 
@@ -67,6 +69,7 @@ bool EntryEditor::on_found(const Found& found) {
 void EntryEditor::begin_repair() {
   record().move_to_store();
   record().state = EntryRecord::State::kWanted;
+  record().is_leftover = true;
   entry_.is_repairing = true;
   ++entry_.repairs;
 }
@@ -92,6 +95,10 @@ void EntryEditor::on_downloaded(std::string target) {
   if (!target.empty()) use_target({std::move(target)});
 }
 
+void EntryEditor::on_selection_stored() {
+  if (entry_.record.is_leftover) record().is_leftover = false;
+}
+
 void EntryEditor::use_target(TargetCopy target) {
   entry_.former_target.reset();
   record().move_to_target(std::move(target.path), target.is_updated);
@@ -112,6 +119,7 @@ void EntryEditor::leave_place() {
     left.spare_paths.push_back(std::get<SeededPath>(left.kind));
   left.move_to_store();
   left.state = EntryRecord::State::kPartial;
+  left.is_leftover = true;
 }
 
 void EntryEditor::use_spare_path(bool keeps_path) {

@@ -35,6 +35,7 @@ class EntryEditor {
   void seal(std::int64_t now);
   // `target` has the complete data. It is empty if the store has, which seal() then completes.
   void on_downloaded(std::string target);
+  void on_selection_stored();
   // This target has the complete data.
   void use_target(TargetCopy target);
   // A seeded path was copied into the store, and now stays there.

@@ -652,15 +652,9 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
   const CacheEntry& entry = (*transfer)->entry();
-  // A pin keeps only the stored chunks, so the entry must not pass for complete.
-  if (change.pinned && entry.record.has_updated_target() && entry.partial_bytes > 0)
-    (*transfer)->leave_target("it is pinned");
   if (change.pinned && entry.record.target() != nullptr)
-    return refuse(
-        std::move(done),
-        usage_error(entry.title(), " was fetched with ",
-                    entry.record.has_updated_target() ? "--update" : "--copy none",
-                    ", so the store has no copy to pin; fetch it with --store-only --pin"));
+    return refuse(std::move(done), usage_error("the store has no copy of ", entry.title(),
+                                               " to pin; fetch it with --store-only --pin"));
   const std::string owner = change.owner.empty() ? kOperator : change.owner;
   EntryEditor& edit = (*transfer)->edit();
   std::size_t bytes = owner.size();

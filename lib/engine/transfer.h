@@ -97,8 +97,6 @@ class Transfer final : private Steps {
   void serve_updated(const std::string& path, const Link& link,
                      std::shared_ptr<const Manifest> manifest, OnDone done);
   bool accepts_updated_target() const { return only_copies_.accepts_updated_target(); }
-  // The entry must be served from a target.
-  void leave_target(const std::string& why) { only_copies_.leave(why); }
   // Its download only opens the stored chunks, and fetches none.
   bool only_reopens_part() const { return only_reopens_part_; }
   // Evicts the less recently used half of Consumers::evictable(). False if

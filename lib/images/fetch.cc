@@ -32,6 +32,8 @@ class Job {
     image_.name = order_.image.to_string();
     image_.resolved = engine::wall_clock_seconds();
     P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, order_.image));
+    if (found.is_remembered && !order_.image.digest)
+      return unconfirmed_tag_error(image_.name, "sha256:" + found.digest.hex());
     image_.digest = found.digest;
     image_.is_remembered = found.is_remembered;
     P2P_TRY(add_parts(found, order_.platforms, 0));
@@ -51,7 +53,7 @@ class Job {
   };
 
   struct Attestation {
-    Sha256 digest;
+    Sha256 digest, subject;
     int depth;
   };
 
@@ -135,7 +137,7 @@ class Job {
                            platform.to_string(), "; choose another --platform");
       P2P_TRY(add(*entry, {platform}));
       for (const BlobInfo& attestation : index.attestations_of(entry->digest))
-        attestations_.push_back({attestation.digest, depth + 1});
+        attestations_.push_back({attestation.digest, entry->digest, depth + 1});
     }
 
     for (const BlobInfo& entry : index.blobs)
@@ -144,9 +146,8 @@ class Job {
     return {};
   }
 
-  // Only Docker needs an attestation, so an image stays usable without it. It is skipped if the
-  // registry does not have it. An image from the cluster skips it after any failure, since outages
-  // are what its copies are for. Otherwise the fetch fails, and a retry may get the attestation.
+  // Only Docker needs an attestation, so an image stays usable without it. It is skipped only if
+  // the registry, or the planners of an import, have said that it does not exist.
   Status fetch_or_skip(const Attestation& attestation) {
     const bool used_login = uses_login_;
     const std::size_t earlier_parts = parts_.size();
@@ -154,8 +155,12 @@ class Job {
     const Status fetched = fetch_attestation(attestation.digest, attestation.depth);
     if (fetched || stop_.stop_requested()) return fetched;
 
-    const bool is_from_cluster = image_.is_remembered || source_->is_import(order_.image);
-    if (!is_from_cluster && fetched.error().cause != Cause::kNotFound) return fetched;
+    if (const Error& why = fetched.error(); why.cause != Cause::kNotFound)
+      return why.reworded(why.message,
+                          ". Only the attestation is missing, which Docker 29.1 and later need; "
+                          "the image without it is ",
+                          order_.image.registry, "/", order_.image.repository,
+                          "@sha256:", attestation.subject.hex());
     uses_login_ = used_login;  // a 404 has made ask() try the login
     progress_ = earlier_progress;
     for (; parts_.size() > earlier_parts; parts_.pop_back()) digests_.erase(parts_.back().digest);

@@ -70,6 +70,7 @@ void record_fields(auto&& f, EntryRecord& r) {
   f("pinned", is_pinned);
   f("reserve", has_reserve, Presence::kSparse);
   f("transient", r.is_transient, Presence::kSparse);
+  f("leftover", r.is_leftover, Presence::kSparse);
   f("limits", r.detached_limits, Presence::kSparse);
   parts_field(f, "detached_parts", r.detached_parts);
   P2P_KEYS(kRequired, has_link_secret, trackers, seeders, members, name, bytes, added, last_used);

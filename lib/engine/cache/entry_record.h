@@ -99,6 +99,9 @@ struct EntryRecord {
   // Last used under a version that may have kept no disk reserve; see Evictor::start().
   bool predates_reserve = false;
   bool is_transient = false;  // removed with its last handle and its last pin
+  // Incomplete, and no selection was fetched into it: its chunks are left from an update, a failed
+  // fetch or some reads. Versions up to 0.8.0 do not record this.
+  bool is_leftover = false;
 
   bool is_pinned() const { return !pins.empty(); }
   bool is_complete() const { return state == State::kComplete; }

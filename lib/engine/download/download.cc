@@ -356,6 +356,7 @@ void Download::complete_parts() {
       continue;
     }
 
+    if (consumer->notes.chunk_ranges.empty()) edit_.on_selection_stored();
     // After a crash, the chunks are of use only with the entry's record and manifest.
     edit_.flush();
     context_.cache->change(nullptr, lifetime_.guard([this, consumer](const Status&) {

@@ -11,7 +11,7 @@ from tests.chaos.plan import step
 from tests.chaos.steps.outages import restart
 from tests.chaos.steps.web import mirror_get
 from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, KEPT, check, require
-from tests.kit.harness import make_certificate
+from tests.kit.harness import OK, make_certificate
 from tests.kit.upstream import Upstream
 
 
@@ -117,6 +117,8 @@ def pull_attested_image(world, host, outage, event):
         if event != "none":
             restart(world, host.name, event)
 
+        prefetch = host.run("images", "fetch", f"r.test/{image}")
+        check(prefetch.code != OK, BYTES, "images fetch takes a remembered tag", prefetch)
         for path in (f"{image}/manifests/latest", f"{image}/manifests/{attestation}", f"{image}/blobs/{digest(statement)}"):
             read(host, path, origin.resources[f"/v2/{path}"].body, True, "a pinned image or its attestation is missing in an outage")
 

@@ -76,9 +76,9 @@ def update_from_archive(world, host, via, mode, version, delete, kill):
         check(wanted == found, BYTES, "exit code 0 with wrong metadata for an update", f"{found}, expected {wanted}\n{process}")
 
 
-@step(1, host=HOSTS, then=("nothing", "restart", "delete"))
+@step(1, host=HOSTS, then=("nothing", "restart", "delete", "pin"))
 def update_from_updated_host(world, host, then):
-    """The seeder has left. The host serves all of an intact target, and otherwise the changes in its store."""
+    """The seeder has left. The host serves all of an intact target, and otherwise the changes in its store. After a pin, it needs no target."""
     require(world.model.is_healthy())
     source, target, other = world.new_path(world.folder), world.new_path(host.disk), world.new_path(world.folder)
     old = {"kept.bin": noise(source.name, 3 * CHUNK), "main.bin": noise(target.name, CHUNK)}
@@ -101,8 +101,12 @@ def update_from_updated_host(world, host, then):
         remove(target)
         host.succeed("list")
         write_tree(other, old)
+    elif then == "pin" and host.run("pin", link).code == OK:
+        remove(target)
     process = host.transfer("fetch", link, "-o", other, "--update", *host.via("alone"), "--linger", "0", must=True)
     check(files_at(other) == tree, BYTES, "exit code 0 with wrong bytes from an updated target", process)
+    if then == "pin":
+        host.run("unpin", link)
     remove(target)
 
 

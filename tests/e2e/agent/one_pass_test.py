@@ -167,9 +167,19 @@ class OnlyCopy(Fetching):
         self.assert_refused(self.host.start("fetch", link, "-o", self.got, "--copy", "none", "--pin"), (USAGE, "--copy none"))
         self.fetch(link)
         self.stop_seeder()
-        self.assert_refused(self.host.start("pin", "model"), (USAGE, "--store-only --pin"))
         self.host.run("fetch", link, "--store-only")
         shutil.rmtree(self.got)
+        self.fetch(link)
+        self.assert_files(self.source, self.got)
+
+    def test_a_pin_moves_it_too(self):
+        self.host.start_agent(*self.network_flags)
+        _, link = self.serve_link(self.source)
+        self.fetch(link)
+        self.stop_seeder()
+        self.host.run("pin", "model")
+        shutil.rmtree(self.got)
+        self.host.run("gc")
         self.fetch(link)
         self.assert_files(self.source, self.got)
 

@@ -7,7 +7,7 @@ import signal
 import unittest
 
 from tests.kit import fuse
-from tests.kit.harness import CORRUPT, LIMIT, OK, flip_bytes
+from tests.kit.harness import CORRUPT, LIMIT, OK, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, files_in, http_get
 from tests.kit.waiting import wait_until
 
@@ -222,16 +222,34 @@ class NotServed(Updates):
         flip_bytes(self.host.got / "a.bin", [5])
         self.assertEqual(self.host.start("verify", self.id).wait(), CORRUPT)
 
-    def test_a_pin_keeps_the_changes(self):
-        old = self.updated_host()
-        self.assertEqual(self.entry()["state"], "complete")
-        self.assertRegex(self.host.run("pin", self.id).error_text(), "only a part of model is pinned; .* --store-only --pin")
-        self.assertEqual((self.entry()["state"], self.entry()["pinned"]), ("partial", True))
-        self.assert_serves_changes(old)
+    def test_a_pin_copies_the_rest_from_the_target(self):
+        self.updated_host()
+        self.assertEqual(self.host.run("pin", self.id).error_text(), "")
+        shutil.rmtree(self.host.got)
+        self.assertEqual((self.entry()["state"], self.entry()["pinned"], self.entry()["source"]), ("complete", True, ""))
+        self.assert_serves()
+
+    def test_a_pin_without_space_changes_nothing(self):
+        self.updated_host("--max-size", MIB)
+        self.assert_refused(self.host.start("pin", self.id), (LIMIT, "cannot pin model"))
+        self.assertEqual((self.entry()["state"], self.entry()["pinned"], self.entry()["source"]), ("complete", False, str(self.host.got)))
+        self.assert_serves()
+
+    def test_a_part_is_pinned_only_if_it_is_a_selection(self):
+        self.updated_host()
+        shutil.rmtree(self.host.got)
+        self.assertEqual(self.entry()["state"], "partial")
+        self.host.agent.stop()
+        self.host.restart_agent()
+        self.assert_refused(self.host.start("pin", self.id), (USAGE, "only a part of model.* --store-only --pin"))
+        self.assertFalse(self.entry()["pinned"])
 
         self.seed()
-        self.host.run("fetch", self.link, "--store-only", "--pin")
+        self.host.run("fetch", self.link, "--store-only", "--only", "b.bin")
+        self.host.agent.stop()
+        self.host.restart_agent()
         self.assertEqual(self.host.run("pin", self.id).error_text(), "")
+        self.assertEqual((self.entry()["state"], self.entry()["pinned"]), ("partial", True))
 
     def test_other_flags_keep_their_effect(self):
         self.host.start_agent(*self.network_flags)

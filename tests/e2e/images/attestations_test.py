@@ -43,7 +43,7 @@ class Attestations(Images):
 
     def test_a_pin_fetches_the_attestation_that_a_pull_has_left_out(self):
         self.pull(self.node, self.image)
-        self.assertNotIn("missing", self.node.run("verify", APP, "--json").json_lines()[-1])
+        self.node.run("verify", APP)
         self.node.run("pin", APP)
         self.node.run("gc")
         self.registry.go_down()
@@ -65,13 +65,18 @@ class Attestations(Images):
         self.fail_attestation(404)
         self.node.run("replicate", APP, "--copies", 1, "--wait")
         self.assertEqual(len(self.replica_sizes(self.node)), 4)
-        pinned = self.node.run("pin", APP, "--json")
-        self.assertIn("without its attestation", pinned.error_text())
-        self.assertNotIn("missing", pinned.json_lines()[0])
+        self.assertIn("without its attestation", self.node.run("pin", APP).error_text())
 
         self.registry.quirk = self.registry.check_token
         self.node.run("replicate", APP, "--copies", 1, "--wait")
         self.assertEqual(len(self.replica_sizes(self.node)), 7)
+
+    def test_an_outage_does_not_make_an_attestation_absent(self):
+        self.pull(self.node, self.image)
+        self.registry.go_down()
+        self.assert_refused(self.node.start("pin", APP), (UNREACHABLE, f"the image without it is r.test/app@{self.image}"))
+        self.assertFalse(any(row["pinned"] for row in self.node.run("list", "--json").json_lines()))
+        self.node.run("pin", f"r.test/app@{self.image}")
 
     def test_an_attestation_without_its_layer_is_skipped(self):
         layer = json.loads(self.get(self.node, f"manifests/{self.attestation}").body)["layers"][0]["digest"]

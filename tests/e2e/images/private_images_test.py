@@ -267,7 +267,7 @@ class Containerd(Scenario):
         assert_pulls(self.runtime(new), "app:v1", "--user", USER)
         assert_pulls(self.runtime(node("newest")), f"app@{digest}")
 
-        self.assertEqual(new.run("images", "fetch", "r.test/app:v1", "--platform", "all", "--json").json_lines()[-1]["digest"], digest)
+        self.assertEqual(new.run("images", "fetch", f"r.test/app@{digest}", "--platform", "all", "--json").json_lines()[-1]["digest"], digest)
 
 
 class PlainStorage(Private):

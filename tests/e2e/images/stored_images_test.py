@@ -8,7 +8,7 @@ import subprocess
 import unittest
 
 from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
-from tests.kit.harness import BINARY, CORRUPT, USAGE, flip_bytes
+from tests.kit.harness import BINARY, CORRUPT, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import files_in
 from tests.kit.upstream import sha256
 from tests.kit.waiting import DEADLINE
@@ -81,13 +81,11 @@ class References(Images):
         self.node.run("rm", OTHER)
         self.assertEqual(len(self.blobs()), 5)
 
-    def test_a_pin_fetches_the_rest_or_names_it(self):
+    def test_a_pin_fetches_the_rest_or_pins_nothing(self):
         self.node.run("rm", self.base_id())
         self.registry.quirk = lambda handler: sha256(self.base) in handler.path and handler.respond(404)
-        partial = self.node.run("pin", APP, "--json")
-        self.assertRegex(partial.error_text(), f"warning: only a part .* lacks sha256:{sha256(self.base)}")
-        self.assertEqual(partial.json_lines()[0]["missing"], [f"sha256:{sha256(self.base)}"])
-        self.assert_pins(4)
+        self.assert_refused(self.node.start("pin", APP), (UNREACHABLE, f"cannot pin {APP}, which lacks sha256:{sha256(self.base)}"))
+        self.assert_pins(0)
         self.registry.quirk = self.registry.check_token
         self.registry.push_image()  # the tag moves
         self.node.run("pin", APP)
@@ -162,11 +160,18 @@ class References(Images):
         self.assertEqual(self.node.run("verify", APP, "--json").json_lines(), [intact | {"repaired": True}])
         self.assertEqual(base.read_bytes(), self.base)
 
-    def test_verify_names_the_parts_that_are_not_stored(self):
+    def test_verify_fails_for_parts_that_are_not_stored(self):
         self.node.run("rm", self.base_id())
-        partial = self.node.run("verify", APP, "--json")
-        self.assertIn("warning: only a part", partial.error_text())
-        self.assertEqual(partial.json_lines()[0]["missing"], [f"sha256:{sha256(self.base)}"])
+        self.assert_refused(self.node.start("verify", APP), (CORRUPT, f"lacks sha256:{sha256(self.base)}.* `p2p pin {APP}`"))
+
+    def test_images_fetch_takes_no_remembered_tag(self):
+        self.node.run("replicate", APP, "--copies", 1, "--wait")
+        self.registry.go_down()
+        by_digest = f"{APP}@sha256:{sha256(self.index)}"
+        self.assert_refused(self.node.start("images", "fetch", APP), (UNREACHABLE, f"run: p2p images fetch {by_digest}"))
+        self.assertEqual(self.get(self.node, "manifests/v1").body, self.index)
+        self.node.run("images", "fetch", by_digest)
+        self.mirror().run("images", "fetch", by_digest)
 
     def test_only_a_terminal_gets_one_row_for_each_image(self):
         self.node.run("pin", APP)

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/counted.h"
 #include "images/image_service.h"
@@ -157,24 +158,25 @@ Status ImageReferences::fetch_missing() const {
 }
 
 Result<engine::Changed> ImageReferences::pin() {
-  P2P_TRY(assign_unnamed_pins());
-
-  P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
-  if (image_.missing.empty() && image_.missing_attestations.empty()) return changed;
-
-  const Status fetched = fetch_missing();
-  if (!fetched && fetched.error().code == ErrorCode::kInterrupted) return fetched.error();
-  P2P_TRY(load());
-  P2P_ASSIGN(changed, change(image_.blobs, {true, owner()}));
+  if (!image_.missing.empty() || !image_.missing_attestations.empty()) {
+    const Ids& lacking = image_.missing.empty() ? image_.missing_attestations : image_.missing;
+    if (const Status fetched = fetch_missing(); !fetched)
+      return fetched.error().prefixed(absl::StrCat("cannot pin ", image_.name, ", which lacks ",
+                                                   absl::StrJoin(lacking, ", "), ": "));
+    P2P_TRY(load());
+  }
   if (!image_.missing.empty())
-    net::log_warn("only a part of ", image_.name, " is pinned; it lacks ",
-                  absl::StrJoin(image_.missing, ", "), ": ",
-                  fetched ? std::string("the store has not kept it") : fetched.error().message);
-  else if (!image_.missing_attestations.empty())
+    return limit_error("cannot pin ", image_.name, ": the store has not kept ",
+                       absl::StrJoin(image_.missing, ", "),
+                       "; raise the agent's --max-size, or free space by `p2p unpin`");
+
+  P2P_TRY(assign_unnamed_pins());
+  P2P_ASSIGN(const engine::Changed changed, change(image_.blobs, {true, owner()}));
+  if (!image_.missing_attestations.empty())
     net::log_warn(image_.name,
-                  " is pinned without its attestation, which Docker 29.1 and later need; it lacks ",
-                  absl::StrJoin(image_.missing_attestations, ", "),
-                  fetched ? "" : ": " + fetched.error().message);
+                  " is pinned without its attestation, which Docker 29.1 and later need; its "
+                  "source does not have ",
+                  absl::StrJoin(image_.missing_attestations, ", "));
   return changed;
 }
 
@@ -244,10 +246,10 @@ Result<agent::Verified> ImageReferences::verify(double timeout_seconds) {
     if (!image_.missing.empty()) P2P_TRY(load());
   }
 
-  if (!image_.missing.empty())
-    net::log_warn("only a part of ", image_.name, " was verified; the store lacks ",
-                  absl::StrJoin(image_.missing, ", "));
-  return all;
+  if (image_.missing.empty()) return all;
+  return corrupt_error("the agent's copy of ", image_.name, " lacks ",
+                       absl::StrJoin(image_.missing, ", "), "; to complete it, run `p2p pin ",
+                       image_.name, "` or `p2p images fetch ", image_.name, "`");
 }
 
 std::vector<ListedContent> with_image_rows(std::vector<ListedContent> rows,

@@ -18,15 +18,12 @@ class ImageReferences {
   static Result<std::optional<ImageReferences>> find(const client::Client& agent,
                                                      const std::string& text);
 
-  // Pins what is stored, and fetches and pins the rest. If parts are still missing, it only warns,
-  // since scripts have always been able to pin such an image.
+  // Fetches the missing parts, and pins all. If it cannot get one, it pins nothing.
   Result<engine::Changed> pin();
-  const std::vector<std::string>& missing() const { return image_.missing; }
   Result<engine::Changed> unpin();
   // Spares the blobs that other images have too.
   Result<engine::Changed> remove();
-  // Rehashes and repairs every stored blob. Missing parts only get a warning, since a runtime does
-  // not pull the layers that it has.
+  // Rehashes and repairs every stored blob. kCorrupt if a part is missing.
   Result<agent::Verified> verify(double timeout_seconds);
 
  private:

@@ -2,7 +2,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -210,35 +209,14 @@ Result<engine::Changed> unpin_removed_releases(const client::Client& agent,
   return changed;
 }
 
-// A pin fetches nothing, and an updated copy that was listed as complete is not in the store.
-// It asks once for all `ids`, since each listing makes the agent check every seeded path.
-void warn_of_partial_pins(const AgentOptions& options, const std::set<std::string>& ids) {
-  const auto agent = require_agent(options);
-  if (!agent) return;
-
-  for (const engine::ListedContent& pinned : client::list_pinned_and(*agent, {}).value_or({}))
-    if (ids.contains(pinned.id) && pinned.state == "partial" && pinned.activity != "fetching")
-      net::log_warn("only a part of ", pinned.name,
-                    " is pinned; to keep all of it, fetch it with --store-only --pin");
-}
-
 Result<int> pin_contents(const StoreFlags& options) {
-  std::set<std::string> ids;  // an image gives its own warning
-  const auto pin = [&](const client::Client& agent, const std::string& content) -> Status {
+  return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(const engine::Changed changed,
-               image ? image->pin() : client::set_pinned(agent, content, {true}));
-    if (!image) ids.insert(changed.id);
-
-    nlohmann::json json = {{"pinned", true}};
-    if (image && !image->missing().empty()) json["missing"] = image->missing();
-    if (options.json) print_change(changed, json);
+               image ? image->pin() : client::pin_whole(agent, content));
+    if (options.json) print_change(changed, {{"pinned", true}});
     return {};
-  };
-
-  P2P_ASSIGN(const int code, for_each(options, pin));
-  if (!ids.empty()) warn_of_partial_pins(options.agent, ids);
-  return code;
+  });
 }
 
 Result<int> unpin_contents(const StoreFlags& options) {
