@@ -49,10 +49,6 @@ void track_objects(Request& request) {
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
     auto held = placement.url_copy->compare(objects, stop);
-    if (held && placement.deletes && !placement.url_copy->may_delete())
-      net::log_warn(
-          "--delete deletes nothing while an object is not found, since it may have replaced "
-          "others");
     if (held && placement.url_copy->may_empty_copy())
       net::log_warn("there are no objects under ", origin::without_sas(name),
                     ", so --delete empties the copy unless that exceeds --max-delete; "

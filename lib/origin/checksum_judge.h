@@ -15,7 +15,7 @@ enum class Doubt : std::uint8_t {
   kListedEtag,    // the server has not been asked for a checksum yet
   kGuessedParts,  // it has stated the sizes of only the first and last part
   kMaybeWhole,    // it does not say whether the checksum is composite
-  kMadeUpEtag,    // its ETags are not known to be MD5s; a second read decides
+  kMadeUpEtag,    // its ETags are not known to be MD5s; other objects or a second read decide
 };
 
 // A reason why an object cannot be verified, for a warning.

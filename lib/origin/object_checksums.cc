@@ -246,6 +246,43 @@ Expected ObjectChecksums::by_etag(const Object& object, const std::string& url) 
   return expected;
 }
 
+void ObjectChecksums::choose_probes(const std::vector<Object>& objects) {
+  const std::lock_guard lock(mutex_);
+  probes_.clear();
+  for (const Object& object : objects) {
+    const auto place = std::ranges::upper_bound(probes_, object.bytes(), {}, &Object::bytes);
+    const bool is_among_smallest = place != probes_.end() || probes_.size() < kMaxEtagProbes;
+    if (!is_among_smallest || object.bytes() == 0 || object.bytes() > kMaxMd5OnlyBytes) continue;
+    if (const Checksum md5 = md5_of_etag(object.state.etag); md5 == Checksum() || md5.parts > 0)
+      continue;
+
+    probes_.insert(place, object);
+    if (probes_.size() > kMaxEtagProbes) probes_.pop_back();
+  }
+}
+
+std::vector<Object> ObjectChecksums::take_probes() {
+  const std::lock_guard lock(mutex_);
+  return std::exchange(probes_, {});
+}
+
+// The caller holds the mutex.
+ObjectChecksums::EtagKind ObjectChecksums::etag_kind(const Object& object) const {
+  const auto seen = known_.find(object.path);
+  return {md5_of_etag(object.state.etag).parts > 0, seen != known_.end() && seen->second.is_sse_s3};
+}
+
+void ObjectChecksums::on_etag_compared(const Object& object, bool matches) {
+  const std::lock_guard lock(mutex_);
+  std::erase_if(probes_, [&](const Object& probe) { return probe.path == object.path; });
+  if (matches) md5_kinds_.insert(etag_kind(object));
+}
+
+bool ObjectChecksums::has_md5_etag(const Object& object) {
+  const std::lock_guard lock(mutex_);
+  return md5_kinds_.contains(etag_kind(object));
+}
+
 void ObjectChecksums::waive(const Object& object) {
   const std::lock_guard lock(mutex_);
   known_[object.path].expected = {.obstacle = Obstacle::kChangedTooSoon};

@@ -7,6 +7,7 @@
 #include <atomic>
 #include <map>
 #include <mutex>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -22,6 +23,9 @@ inline constexpr std::uint32_t kMaxUploadParts = 10'000;
 
 // MD5 is slow, so a larger object is worth a request for another checksum.
 inline constexpr std::uint64_t kMaxMd5OnlyBytes = std::uint64_t{8} * 1024 * 1024;
+
+// So many small objects are read at most, to learn whether a server's ETags are MD5s.
+inline constexpr std::size_t kMaxEtagProbes = 3;
 
 // The MD5 that a quoted ETag may be. kNone for another form, or a placeholder such as all zeros.
 Checksum md5_of_etag(std::string_view etag);
@@ -51,6 +55,14 @@ class ObjectChecksums {
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
 
+  // Remembers the smallest objects of the whole listing, for take_probes().
+  void choose_probes(const std::vector<Object>& objects);
+  // Those of them that have not been compared with their ETags yet.
+  std::vector<Object> take_probes();
+  void on_etag_compared(const Object& object, bool matches);
+  // Whether the ETag of another object of this kind has proved to be its MD5.
+  bool has_md5_etag(const Object& object);
+
   // The objects whose two reads agree, but not with their ETags.
   std::atomic<unsigned> random_etags = 0;
   std::atomic<const ServerTraits*> server = &kUnknownServer;
@@ -61,6 +73,10 @@ class ObjectChecksums {
     bool may_have_md5_etag = false, is_sse_s3 = false;
     std::optional<Expected> expected;
   };
+  // A server may use MD5s for only some of these: uploaded in parts or not, with SSE-S3 or not.
+  using EtagKind = std::pair<bool, bool>;
+
+  EtagKind etag_kind(const Object& object) const;
   bool is_listed(const Object& object) const;
   std::optional<Expected> known(const Object& object);
   Expected by_etag(const Object& object, const std::string& url);
@@ -70,6 +86,8 @@ class ObjectChecksums {
   const std::shared_ptr<const Bucket> bucket_;
   std::mutex mutex_;
   std::map<std::string, Known> known_;  // by path
+  std::set<EtagKind> md5_kinds_;
+  std::vector<Object> probes_;  // the smallest first
 };
 
 }  // namespace p2p::origin

@@ -17,6 +17,7 @@ add_library(p2p_storage STATIC
   download/tree_placer.cc
   download/update_placer.cc
   download/volume_placer.cc
+  files/change_times.cc
   files/copy_chunks.cc
   files/file_evidence.cc
   files/file_mover.cc

@@ -32,8 +32,8 @@ struct Prefix {
       received += bytes;
       return Status();
     };
-    return attempts.prepare(client, listing, SyncLedger::Skips::kAny, {folder.path(), 1, count})
-        .value();
+    const auto list_again = [this] { return Result<origin::Listing>(listing); };
+    return attempts.prepare(client, listing, list_again, {folder.path(), 1, count}).value();
   }
   std::string spooled() const {
     std::string paths;

@@ -20,14 +20,12 @@ struct History {
   unsigned named = 0, unnamed = 0;        // failures
   // These describe the current attempt.
   std::array<unsigned, 3> reads = {}, not_found = {};
-  bool has_found_others = false;
+  bool has_left_listing = false;
 };
 
 // Follows every sequence of listings, responses and failed downloads.
 class Explorer {
  public:
-  explicit Explorer(Ledger::Skips skips) : skips_(skips) {}
-
   void fail(const History& before, bool is_spooled = false) {
     for (const bool is_named : {true, false}) {
       if (is_named && !before.last) continue;
@@ -42,7 +40,7 @@ class Explorer {
     }
   }
 
-  unsigned deleting = 0, sparing = 0, deleting_despite_404 = 0;
+  unsigned whole = 0, without_vanished = 0, failed = 0;
 
  private:
   void list(const History& before) {
@@ -55,7 +53,7 @@ class Explorer {
         now.ledger.on_listed({{"a", first, before.last, restless, true},
                               {"b" + std::to_string(tag_), {}, {}, brief},
                               {"c", steady, steady, steady, true}},
-                             kChunkBytes, skips_);
+                             kChunkBytes);
         act(now);
       }
   }
@@ -64,12 +62,16 @@ class Explorer {
     const Ledger::Action action = now.ledger.next();
     REQUIRE_FALSE(std::holds_alternative<Ledger::ListAgain>(action));
     if (const auto* const read = std::get_if<Ledger::Read>(&action)) respond(now, read->objects);
-    if (const auto* const commit = std::get_if<Ledger::Commit>(&action)) check(now, *commit);
-    if (!std::holds_alternative<Ledger::Probe>(action)) return;
-    for (const bool has_found : {false, true}) {
+    if (std::holds_alternative<Ledger::Commit>(action)) check(now);
+    failed += std::holds_alternative<Ledger::Fail>(action);
+    if (!std::holds_alternative<Ledger::Confirm>(action)) return;
+    for (const bool has_left : {false, true}) {
       History next = now;
-      next.has_found_others = has_found;
-      next.ledger.on_probed(has_found);
+      next.has_left_listing = has_left;
+      std::set<std::string> listed;
+      for (const Ledger::Object& object : now.ledger.objects())
+        if (!has_left) listed.insert(object.path);
+      next.ledger.on_confirmed(listed);
       act(next);
     }
   }
@@ -93,80 +95,70 @@ class Explorer {
     respond(now, objects);
   }
 
-  void check(History now, const Ledger::Commit& commit) {
+  void check(History now) {
     const std::vector<Ledger::Object>& objects = now.ledger.objects();
-    std::vector<std::string> skipped;
-    bool are_negligible = now.named + now.unnamed >= kMaxObjectAttempts;
+    bool has_skipped = false;
     for (const Role role : {kRestless, kBrief, kSteady}) {
       const Ledger::Object& object = objects[role];
-      if (object.stage != Ledger::Stage::kMissing) continue;
-      REQUIRE((now.not_found[role] == 2 && now.has_found_others));
-      skipped.push_back(object.path);
-      are_negligible &= role == kBrief && object.now->bytes < kSteadyBytes / 10;
+      REQUIRE(object.stage != Ledger::Stage::kMissing);
+      if (object.stage != Ledger::Stage::kVanished) continue;
+      REQUIRE((now.not_found[role] == 2 && now.has_left_listing));
+      REQUIRE(object.now->bytes < kSteadyBytes / 10);
+      has_skipped = true;
     }
-    REQUIRE(commit.missing == (are_negligible ? std::vector<std::string>() : skipped));
-    ++(skipped.empty() ? deleting : are_negligible ? deleting_despite_404 : sparing);
+    ++(has_skipped ? without_vanished : whole);
 
     const Ledger::Object& restless = objects[kRestless];
-    now.last = restless.stage == Ledger::Stage::kMissing ? Version() : restless.now;
+    now.last = restless.stage == Ledger::Stage::kVanished ? Version() : restless.now;
     fail(now, restless.stage == Ledger::Stage::kSpooled);
   }
 
-  const Ledger::Skips skips_;
   std::uint64_t tag_ = 0;
   std::set<std::tuple<unsigned, unsigned, bool, bool, std::uint64_t>> seen_;
 };
 
-TEST_CASE("every sync ends, and deletes only by its rule") {
-  const auto skips = GENERATE(Ledger::Skips::kNone, Ledger::Skips::kChanged, Ledger::Skips::kAny);
-  Explorer explorer(skips);
+TEST_CASE("every sync ends, and leaves out only small objects that have left the listing") {
+  Explorer explorer;
   explorer.fail({});
-  CHECK(explorer.deleting > 0);
-  CHECK((explorer.sparing > 0) == (skips != Ledger::Skips::kNone));
-  CHECK((explorer.deleting_despite_404 > 0) == (skips != Ledger::Skips::kNone));
+  CHECK((explorer.whole > 0 && explorer.without_vanished > 0 && explorer.failed > 0));
 }
 
-TEST_CASE("a sync skips only a few objects that stay listed") {
-  const auto [count, gone, commits] =
-      GENERATE(table<std::size_t, std::size_t, bool>({{5, kMaxSkippedObjects, true},
-                                                      {9, kMaxSkippedObjects + 1, false},
-                                                      {100, kMaxSkippedPercent, true},
-                                                      {100, kMaxSkippedPercent + 1, false},
-                                                      {3, 2, false}}));
+TEST_CASE("one object that stays listed fails a sync, as do too many deleted ones") {
+  const auto [gone, stays_listed, commits] =
+      GENERATE(table<std::size_t, bool, bool>({{1, true, false},
+                                               {kMaxVanishedPercent, false, true},
+                                               {kMaxVanishedPercent + 1, false, false}}));
   std::vector<Ledger::Object> objects;
   std::set<std::string> paths;
-  for (const Ledger::Version version{0, 1}; objects.size() < count;) {
+  for (const Ledger::Version version{0, 1}; objects.size() < 100;) {
     objects.push_back({std::to_string(100 + objects.size()), version, version, version});
     if (paths.size() < gone) paths.insert(objects.back().path);
   }
 
   Ledger ledger;
   ledger.on_changed(paths);
-  ledger.on_listed(objects, kChunkBytes, Ledger::Skips::kAny);
+  ledger.on_listed(objects, kChunkBytes);
   for (const bool pauses : {false, true}) {
     const auto read = std::get<Ledger::Read>(ledger.next());
     CHECK(read.pauses_first == pauses);
     for (const std::size_t object : read.objects)
       ledger.on_unread(object, Ledger::ReadFailure::kNotFound);
   }
-  CHECK(std::get<Ledger::Probe>(ledger.next()).objects.size() <= kMaxServerProbes);
-  ledger.on_probed(true);
+  CHECK(std::holds_alternative<Ledger::Confirm>(ledger.next()));
+  ledger.on_confirmed(stays_listed ? paths : std::set<std::string>());
   CHECK(std::holds_alternative<Ledger::Commit>(ledger.next()) == commits);
 }
 
-TEST_CASE(
-    "no target loses a file to a missing object, or to an empty prefix without --max-delete") {
+TEST_CASE("no target loses a file to an empty prefix without --max-delete") {
   using enum SyncSituation::Target;
   for (const auto target : {kPassedOn, kOverwritten, kOther})
-    for (unsigned bits = 0; bits < 32; ++bits) {
+    for (unsigned bits = 0; bits < 8; ++bits) {
       const auto bit = [&](int number) { return (bits >> number & 1) != 0; };
-      const SyncSituation now{target, bit(0), bit(1), bit(2), bit(3), bit(4)};
+      const SyncSituation now{target, bit(0), bit(1), bit(2)};
       const SyncVerdict verdict = sync_verdict_for(now);
       const bool empties = !now.has_data && (target != kOther || now.would_delete_files);
-      const bool is_safe = !now.has_missing && (!empties || now.has_max_delete);
+      const bool is_safe = !empties || now.has_max_delete;
       CHECK((verdict == SyncVerdict::kCommit) == is_safe);
-      if (verdict == SyncVerdict::kCommitWithoutDeletions)
-        CHECK((target == kOther && !now.has_deleted));
     }
 }
 

@@ -157,19 +157,19 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   return job;
 }
 
-bool rehash_against_origin(const Job& job, NetworkOptions& options) {
-  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+bool needs_origin(const Job& job, const NetworkOptions& options) {
+  const engine::UrlSource* const url = job.request.url();
   const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
-  if (!has_copies || url == nullptr || !origin::scheme_traits(url->url).is_object_store ||
-      engine::is_verifiable(*url, job.request.part))
-    return true;
-  if (job.agent)
-    net::log_warn(
-        "could not get a checksum for all objects, so files may be compared only with "
-        "the agent's unverified copy. Pass --no-agent to compare them with the origin");
-  else
-    options = {.limits = options.limits, .origin_connections = options.origin_connections};
-  return !job.agent;
+  return has_copies && url != nullptr && origin::scheme_traits(url->url).is_object_store &&
+         !engine::is_verifiable(*url, job.request.part);
+}
+
+void use_only_origin(Job& job, NetworkOptions& options) {
+  if (job.agent) job.bypass_agent("only the origin can confirm an object without a checksum");
+  job.request.pin = false;
+  options = {.limits = options.limits,
+             .agent = {.socket = "", .never = true},
+             .origin_connections = options.origin_connections};
 }
 
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(

@@ -38,10 +38,11 @@ using client::on_interrupt;
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
                      const NetworkOptions& options, AgentUse use);
 
-// For a rehash of a bucket, whose objects may lack checksums: a copy of those is no evidence of the
-// origin's bytes. So this leaves out the peers or, if the job has an agent, warns and returns
-// false. The agent is still used, since only it may have a route to the origin. Blocks.
-bool rehash_against_origin(const Job& job, NetworkOptions& options);
+// Whether a rehash must not use the copies of the agent or of peers. If an object may lack a
+// checksum, a copy is no evidence of the origin's bytes. Blocks.
+bool needs_origin(const Job& job, const NetworkOptions& options);
+// Leaves the job to this process, without peers.
+void use_only_origin(Job& job, NetworkOptions& options);
 
 // Follows changes of the key file. `keys` must be made before the file is read.
 class WatchedEngine : public engine::LocalEngine {

@@ -71,6 +71,21 @@ class BlobCheck::Run {
     return advanced;
   }
 
+  // Returns whether any object still differs from an ETag that may be no MD5.
+  bool judge_etags() {
+    std::erase_if(doubted_, [this](const Doubted& each) {
+      const std::size_t number = first_object + each.item;
+      if (!config_->listing->checksums->has_md5_etag(config_->listing->objects[number]))
+        return false;
+
+      items[each.item].obstacle = origin::Obstacle::kNone;
+      wrong[number] = each.end;
+      if (outcome) outcome = each.mismatch;
+      return true;
+    });
+    return !doubted_.empty();
+  }
+
   bool is_busy = false;
   const std::size_t first_object;
   std::vector<Item> items;
@@ -80,6 +95,12 @@ class BlobCheck::Run {
   std::optional<Sha256> file_sha256;
 
  private:
+  struct Doubted {
+    std::size_t item;
+    std::uint64_t end;
+    Error mismatch;
+  };
+
   const origin::Object& object() const { return config_->listing->objects[first_object + item_]; }
   bool finds_sha256() const {
     return config_->finds_sha256 && !config_->listing->is_folder && !object().sha256;
@@ -188,6 +209,8 @@ class BlobCheck::Run {
     item.stage = expected.etag_md5 != Checksum() ? Stage::kEtagIgnored : Stage::kDone;
     if (*verdict == kReadAgain) item.stage = Stage::kPostponed;
     if (*verdict == kUnverified) item.obstacle = expected.obstacle;
+    if (item.obstacle == origin::Obstacle::kEtagDiffers)
+      doubted_.push_back({item_, position, check_->mismatch_error()});
     if (*verdict == kMismatch) {
       wrong[first_object + item_] = position;
       if (outcome) outcome = check_->mismatch_error();
@@ -203,6 +226,7 @@ class BlobCheck::Run {
   std::size_t item_ = 0;
   std::uint64_t start_;               // of that item
   std::optional<ObjectCheck> check_;  // once it is begun
+  std::vector<Doubted> doubted_;
   bool may_postpone_ = true, may_ignore_etags_ = true;
 };
 
@@ -250,7 +274,28 @@ void BlobCheck::accept_postponed(const std::function<bool(std::size_t)>& is_veri
         stage = Run::Stage::kDone;
 }
 
-void BlobCheck::check_rest(bool doubts_etags, OnChecked done) {
+// The objects are checked in any order, and an update may download no other. So a mismatch with an
+// ETag is judged last, and with a look at the listing's other objects if that is needed.
+void BlobCheck::judge_etags(OnChecked done) {
+  const auto has_doubts = [this] {
+    return std::ranges::count_if(runs_, [](const auto& run) { return run->judge_etags(); }) > 0;
+  };
+  if (!has_doubts()) return done({});
+
+  const auto probe = [config = config_, stop = stop_.get_token()] {
+    return ObjectCheck::probe_etags(*config->listing, *config->client, config->bandwidth, stop);
+  };
+  run_job(loop_, config_->reader->mount(), net::Loop::Job::kLong, probe,
+          lifetime_.guard([has_doubts, done = std::move(done)](const Status& probed) {
+            has_doubts();
+            done(probed);
+          }));
+}
+
+void BlobCheck::check_rest(bool doubts_etags, OnChecked on_checked) {
+  OnChecked done = [this, on_checked = std::move(on_checked)](const Status& read) {
+    read ? judge_etags(on_checked) : on_checked(read);
+  };
   const std::vector<std::size_t> objects = postponed();
   for (const auto& run : runs_) {
     run->revisit(Run::Stage::kPostponed);

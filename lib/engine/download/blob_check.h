@@ -63,7 +63,7 @@ class BlobCheck {
   std::vector<std::size_t> postponed() const;
   void accept_postponed(const std::function<bool(std::size_t object)>& is_verified);
   // `doubts_etags`: an object without a checksum must match an ETag that looks like an MD5.
-  void check_rest(bool doubts_etags, OnChecked done);
+  void check_rest(bool doubts_etags, OnChecked on_checked);
 
   // These are valid after that. kCorrupt names the first object that differs.
   Status outcome() const;
@@ -77,6 +77,7 @@ class BlobCheck {
   class Run;
 
   void step();
+  void judge_etags(OnChecked done);
 
   const std::shared_ptr<const Config> config_;
   std::vector<std::shared_ptr<Run>> runs_;

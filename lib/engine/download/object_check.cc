@@ -14,6 +14,11 @@ namespace {
 // A server with this many made-up ETags is not asked for further objects twice.
 constexpr unsigned kMaxRandomEtags = 2;
 
+bool is_etag(const origin::Object& object, const Checksum& checksum) {
+  return checksum.kind == Checksum::Kind::kMd5 &&
+         checksum == origin::md5_of_etag(object.state.etag);
+}
+
 // --sha256 skips the stored MD5, and a second download with that hash rules out damage in transit.
 std::string advice_on_stale_md5(const origin::Listing& listing, const origin::Object& object,
                                 const Sha256& downloaded) {
@@ -69,9 +74,32 @@ Result<std::string> ObjectCheck::hash_at_origin(const std::stop_token& stop) con
   return again.finish();
 }
 
-// A second read tells damage in transit from an ETag that is no MD5. Other objects tell nothing:
-// lakeFS, SeaweedFS and MinIO with --no-compat mix MD5s with other ETags of the same form.
+Status ObjectCheck::probe_etags(const origin::Listing& listing, origin::Client& client,
+                                const std::shared_ptr<net::Bandwidth>& bandwidth,
+                                const std::stop_token& stop) {
+  for (const origin::Object& object : listing.checksums->take_probes()) {
+    const Checksum md5 = origin::md5_of_etag(object.state.etag);
+    const auto found =
+        ObjectCheck({listing, object, &client, bandwidth, false}, {md5}).hash_at_origin(stop);
+    if (stop.stop_requested()) return interrupted_error("interrupted");
+    if (!found && found.error().code == ErrorCode::kUnreachable) return found.error();
+    if (!found || *found != md5.value) continue;  // it may be denied, changed or encrypted
+
+    listing.checksums->on_etag_compared(object, true);
+    break;
+  }
+  return {};
+}
+
+// Until another object's ETag proves to be an MD5, a second read tells damage in transit from an
+// ETag that is none.
 Status ObjectCheck::resolve_etag(const std::stop_token& stop) {
+  if (config_.listing.checksums->has_md5_etag(config_.object)) {
+    expected_.doubts.clear();
+    expected_.obstacle = origin::Obstacle::kNone;
+    return {};
+  }
+
   std::atomic<unsigned>& random_etags = config_.listing.checksums->random_etags;
   bool is_random = random_etags >= kMaxRandomEtags;
   if (!is_random) {
@@ -91,6 +119,10 @@ Result<origin::Verdict> ObjectCheck::finish(const std::stop_token& stop) {
   found_sha256_ = sha256_ ? sha256_->finish() : config_.object.sha256;
 
   const Verdict verdict = judge(expected_, found_);
+  if (const auto& checksums = config_.listing.checksums;
+      checksums && is_etag(config_.object, expected_.checksum))
+    checksums->on_etag_compared(config_.object, verdict == Verdict::kMatch);
+
   const bool advice_lacks_sha256 = expected_.is_from_client && !sha256_;
   if (verdict == Verdict::kMismatch && advice_lacks_sha256) {
     config_.finds_sha256 = true;
@@ -121,6 +153,9 @@ Error ObjectCheck::mismatch_error() const {
     advice = advice_on_stale_md5(listing, object, *found_sha256_);
   else if (listing.checksums && stated.kind == Checksum::Kind::kMd5)
     advice = listing.checksums->server.load()->advice_on_wrong_md5;
+  if (listing.checksums && listing.is_folder && is_etag(object, stated))
+    absl::StrAppend(&advice, advice.empty() ? ". Upload it again with a checksum" : "",
+                    ", or pass --except ", exclude_argument(local_path(object.path)));
 
   return corrupt_error(object.path.empty() ? "the file" : object.path,
                        " has a checksum mismatch: its ", stated.name(), " is ",

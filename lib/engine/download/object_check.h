@@ -39,6 +39,12 @@ class ObjectCheck {
   Result<origin::Verdict> finish(const std::stop_token& stop);
 
   const origin::Expected& expected() const { return expected_; }
+
+  // Reads small objects of the listing until one shows that the server's ETags are MD5s.
+  static Status probe_etags(const origin::Listing& listing, origin::Client& client,
+                            const std::shared_ptr<net::Bandwidth>& bandwidth,
+                            const std::stop_token& stop);
+
   // These are valid after finish().
   const std::optional<Sha256>& sha256() const { return found_sha256_; }
   Error mismatch_error() const;

@@ -111,34 +111,6 @@ bool is_verifiable(const UrlSource& source, const PartPatterns& part) {
   return has_all;
 }
 
-std::size_t count_unverifiable(const UrlSource& source, const PartPatterns& part,
-                               const UpdatePlan& plan) {
-  const std::vector<Entry>& entries = plan.manifest().entries;
-  const Part unconfirmed = plan.placement().url_copy->missing_in(plan.manifest());
-  std::set<std::string> compared;
-  for (std::size_t i = 0; i < entries.size(); ++i) {
-    const bool has_same_size = S_ISREG(plan.found(i).st_mode) &&
-                               std::cmp_equal(plan.found(i).st_size, entries[i].size_bytes);
-    if (unconfirmed.chosen[i] && has_same_size && entries[i].size_bytes > 0)
-      compared.insert(entries[i].path);
-  }
-  if (compared.empty()) return 0;
-
-  origin::Client client;
-  const auto listed = list_url(client, source, part, {.checks_access = false});
-  if (!listed) return compared.size();
-  std::atomic<std::size_t> verified = 0;
-  for_each_index(origin::kObjectStoreConnections, listed->listing.objects.size(),
-                 [&](std::size_t i) {
-                   const origin::Object& object = listed->listing.objects[i];
-                   if (!compared.contains(local_path(object.path))) return true;
-                   const auto best = best_checksum(client, listed->listing, object);
-                   verified += best && detects_damage(*best);
-                   return best || best.error().code != ErrorCode::kUnreachable;
-                 });
-  return compared.size() - verified;
-}
-
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan) {
   origin::Client client;
   const auto listed = list_url(client, source, part, {.checks_access = false});

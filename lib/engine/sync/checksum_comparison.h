@@ -23,11 +23,6 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
 // replaced, unless the listed hash shows equal bytes. Blocks.
 void compare_versions(UpdatePlan& plan);
 
-// Counts the files that the plan has compared with a download, and whose objects may have no
-// checksum that a damaged download fails. Blocks.
-std::size_t count_unverifiable(const UrlSource& source, const PartPatterns& part,
-                               const UpdatePlan& plan);
-
 // Whether each object has a checksum that a damaged download fails. False if unknown. Blocks.
 bool is_verifiable(const UrlSource& source, const PartPatterns& part);
 

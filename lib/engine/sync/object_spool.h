@@ -27,12 +27,13 @@ class ObjectSpool {
               std::uint64_t room);
 
   bool has_space(std::uint64_t bytes) const { return size_ + bytes <= room_; }
-  // The object's current version, without its data.
-  Result<origin::Object> find(const origin::Object& object) const;
   // Gives `object` the version that it has read.
   Result<ObjectPlace> add(origin::Object& object);
 
  private:
+  // The object's current version, without its data.
+  Result<origin::Object> find(const origin::Object& object) const;
+
   origin::Client& client_;
   const origin::Listing& listing_;
   const SpoolOptions& options_;

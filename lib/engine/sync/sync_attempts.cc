@@ -13,11 +13,12 @@
 #include "origin/retry.h"
 #include "os/disk_space.h"
 #include "os/on_threads.h"
+#include "storage/records/url_copy.h"
 
 namespace p2p::engine {
 namespace {
 
-// An object is skipped only if it is still not found after this share of the timeout.
+// An object is missing only if it is still not found after this share of the timeout.
 constexpr int kNotFoundShare = 10;
 constexpr Duration kMaxNotFoundWait = std::chrono::minutes(1);
 
@@ -35,20 +36,16 @@ SyncLedger::ReadFailure read_failure_of(const Error& why) {
 }
 
 const char* change_suffix(const SyncLedger::Object& object) {
-  if (object.stage == SyncLedger::Stage::kMissing) return " (listed, but not found)";
-  if (!object.now) return " (deleted)";
+  if (!object.now || object.stage == SyncLedger::Stage::kVanished) return " (deleted)";
   return object.first ? "" : " (new)";
 }
 
 std::string warning_of(const SyncLedger& ledger, const origin::Listing& listing) {
   std::vector<std::string> names;
   std::size_t count = 0;
-  for (const SyncLedger::Object& object : ledger.objects()) {
-    const bool differs =
-        object.stage == SyncLedger::Stage::kMissing || object.differs_from(object.first);
-    if (differs && ++count <= kMaxNamedChanges)
+  for (const SyncLedger::Object& object : ledger.objects())
+    if (object.differs_from(object.first) && ++count <= kMaxNamedChanges)
       names.push_back(object.path + change_suffix(object));
-  }
 
   if (count == 0) return "";
   if (!listing.is_folder)
@@ -80,19 +77,18 @@ class SyncAttempts::Preparation {
         options_(options),
         spool_(client, listing, options, spool_room(options.folder, ledger_.failed_attempts())) {}
 
-  Status run(SyncLedger::Skips skips) {
-    report_listing(skips);
+  Status run(const ListAgain& list_again) {
+    report_listing();
     for (;;) {
       const SyncLedger::Action action = ledger_.next();
       if (const auto* const read = std::get_if<SyncLedger::Read>(&action)) {
         P2P_TRY(read_all(*read));
-      } else if (const auto* const probe = std::get_if<SyncLedger::Probe>(&action)) {
-        ledger_.on_probed(std::ranges::any_of(
-            probe->objects, [&](std::size_t i) { return spool_.find(*listed_[i]).has_value(); }));
+      } else if (std::holds_alternative<SyncLedger::Confirm>(action)) {
+        P2P_TRY(confirm(list_again));
       } else if (const auto* const fail = std::get_if<SyncLedger::Fail>(&action)) {
         return attempts_.error_for(*fail, {});
       } else {
-        commit(std::get<SyncLedger::Commit>(action));
+        commit();
         return {};
       }
     }
@@ -106,7 +102,7 @@ class SyncAttempts::Preparation {
     bool was_needed = false;
   };
 
-  void report_listing(SyncLedger::Skips skips) {
+  void report_listing() {
     std::map<std::string, Sightings> all;
     for (const origin::Object& object : attempts_.first_->objects) all[object.path].first = &object;
     for (const origin::Object& object : attempts_.last_->objects) all[object.path].last = &object;
@@ -127,7 +123,7 @@ class SyncAttempts::Preparation {
           {path, version(one.first), version(one.last), version(one.now), one.was_needed});
       listed_.push_back(one.now);
     }
-    ledger_.on_listed(std::move(objects), blob_chunk_bytes(fetched_bytes), skips);
+    ledger_.on_listed(std::move(objects), blob_chunk_bytes(fetched_bytes));
 
     for (std::size_t i = 0; const auto& [path, one] : all) {
       if (ledger_.objects()[i++].stage == SyncLedger::Stage::kSpooled)
@@ -180,13 +176,19 @@ class SyncAttempts::Preparation {
     return {};
   }
 
-  void commit(const SyncLedger::Commit& decided) {
-    attempts_.missing_ = transformed(decided.missing, local_path);
+  Status confirm(const ListAgain& list_again) {
+    P2P_ASSIGN(const origin::Listing later, list_again());
+    std::set<std::string> paths;
+    for (const origin::Object& object : later.objects) paths.insert(object.path);
+    ledger_.on_confirmed(paths);
+    return {};
+  }
 
+  void commit() {
     std::set<std::string> skipped;
     for (std::size_t i = 0; i < listed_.size(); ++i) {
       const SyncLedger::Object& state = ledger_.objects()[i];
-      if (state.stage == SyncLedger::Stage::kMissing) skipped.insert(state.path);
+      if (state.stage == SyncLedger::Stage::kVanished) skipped.insert(state.path);
       if (listing_.checksums && state.now && !ledger_.has_changed(state))
         listing_.checksums->inherit(*attempts_.last_->checksums, *listed_[i]);
     }
@@ -206,7 +208,8 @@ class SyncAttempts::Preparation {
 };
 
 Result<std::string> SyncAttempts::prepare(origin::Client& client, origin::Listing& listing,
-                                          SyncLedger::Skips skips, const SpoolOptions& options) {
+                                          const ListAgain& list_again,
+                                          const SpoolOptions& options) {
   if (const auto access = std::exchange(access_, nullptr)) {
     allowed_ = access->allowed_keys();
     std::ranges::sort(allowed_);
@@ -215,7 +218,7 @@ Result<std::string> SyncAttempts::prepare(origin::Client& client, origin::Listin
   }
 
   read_errors_.clear();
-  P2P_TRY(Preparation(*this, client, listing, options).run(skips));
+  P2P_TRY(Preparation(*this, client, listing, options).run(list_again));
   return warning_of(ledger_, listing);
 }
 
@@ -251,9 +254,13 @@ Error SyncAttempts::error_for(const SyncLedger::Fail& fail, Error change) const 
     const Error& why = read_errors_.at(names.front());
     return why.code == ErrorCode::kMalformed ? corrupt_error(why.message) : why;
   }
-  if (fail.reason == kTooManyMissing)
-    return corrupt_error(names.size(), " of the listed objects cannot be found, such as ",
-                         local_path(names.front()), "; try again once they can be read");
+  if (fail.reason == kMissing)
+    return last_->is_folder ? missing_objects_error(transformed(names, local_path))
+                            : read_errors_.at(names.front());
+  if (fail.reason == kTooManyVanished)
+    return corrupt_error("objects keep vanishing before they are read, such as ",
+                         local_path(names.front()),
+                         "; run the command again, or leave out temporary objects with --except");
 
   if (names.empty() || !last_->is_folder) return change;
   if (fail.reason == kNeverVerified)

@@ -20,13 +20,14 @@ inline constexpr std::size_t kMaxNamedChanges = 100;
 class SyncAttempts {
  public:
   using ListingPtr = std::shared_ptr<const origin::Listing>;
+  using ListAgain = std::function<Result<origin::Listing>()>;
 
   bool is_first() const { return ledger_.failed_attempts() == 0; }
 
   // Puts the spooled versions into `listing`, and removes objects that have vanished. Returns a
   // warning, unless all objects are those of the first listing. Blocks.
   Result<std::string> prepare(origin::Client& client, origin::Listing& listing,
-                              SyncLedger::Skips skips, const SpoolOptions& options);
+                              const ListAgain& list_again, const SpoolOptions& options);
   void on_listed(const ListingPtr& listing);
   // The download has only these objects of that listing.
   void on_narrowed(ListingPtr listing) { fetched_ = std::move(listing); }
@@ -43,8 +44,6 @@ class SyncAttempts {
 
   const std::set<std::string>& damaged() const { return ledger_.damaged(); }
   const ObjectPlaces& spooled() const { return spooled_; }
-  // See ObjectList.
-  const std::vector<std::string>& missing() const { return missing_; }
   // Whether the origin has let an earlier attempt read the object with this key.
   bool was_allowed(const Digest& key) const { return std::ranges::binary_search(allowed_, key); }
 
@@ -64,7 +63,6 @@ class SyncAttempts {
   std::vector<Digest> allowed_;  // sorted
   ObjectPlaces spooled_;
   std::map<std::string, Error> read_errors_;  // of the latest spool, by path
-  std::vector<std::string> missing_;
 };
 
 }  // namespace p2p::engine

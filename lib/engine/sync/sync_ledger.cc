@@ -6,7 +6,7 @@
 namespace p2p::engine {
 
 bool SyncLedger::Object::differs_from(const std::optional<Version>& earlier) const {
-  if (!now || stage == Stage::kMissing) return earlier.has_value();
+  if (!now || stage == Stage::kVanished) return earlier.has_value();
   return earlier ? earlier->tag != now->tag : now->bytes > 0;
 }
 
@@ -18,18 +18,17 @@ void SyncLedger::on_changed(std::set<std::string> paths) {
   for (const std::string& path : paths) ++failures_[path];
 
   stale_ = std::move(paths);
-  has_missed_objects_ = std::ranges::count(objects_, Stage::kMissing, &Object::stage) > 0;
+  had_vanished_objects_ = std::ranges::count(objects_, Stage::kVanished, &Object::stage) > 0;
   objects_ = std::vector<Object>();
   is_listed_ = false;
 }
 
-void SyncLedger::on_listed(std::vector<Object> objects, std::uint64_t chunk_bytes, Skips skips) {
+void SyncLedger::on_listed(std::vector<Object> objects, std::uint64_t chunk_bytes) {
   is_listed_ = true;
   objects_ = std::move(objects);
   unusable_.clear();
   chunk_bytes_ = chunk_bytes;
-  skips_ = skips;
-  server_ = Server::kUnprobed;
+  is_confirmed_ = false;
 
   for (Object& object : objects_) {
     if (!object.now || !object.last || stale_.contains(object.path)) spooled_.erase(object.path);
@@ -54,7 +53,14 @@ void SyncLedger::on_unread(std::size_t object, ReadFailure why) {
   else if (one.stage == Stage::kListed)
     one.stage = Stage::kNotFoundOnce;
   else
-    one.stage = may_skip(one) ? Stage::kMissing : Stage::kLeftToDownload;
+    one.stage = is_404_final(one) ? Stage::kMissing : Stage::kLeftToDownload;
+}
+
+void SyncLedger::on_confirmed(const std::set<std::string>& listed) {
+  is_confirmed_ = true;
+  for (Object& object : objects_)
+    if (object.stage == Stage::kMissing && !listed.contains(object.path))
+      object.stage = Stage::kVanished;
 }
 
 // ---- questions about one object ----
@@ -72,22 +78,15 @@ bool SyncLedger::is_last_chance(const Object& object) const {
   return std::max(failures_of(object.path), unnamed_failures_) + 1 >= kMaxObjectAttempts;
 }
 
-// An object is skipped only after it has failed an attempt, since the listing that follows has
+// An object is given up only after it has failed an attempt, since the listing that follows has
 // whatever has replaced it.
-bool SyncLedger::may_skip(const Object& object) const {
-  if (skips_ == Skips::kNone) return false;
-  if (skips_ == Skips::kChanged) return object.differs_from(object.last);
-  if (failed_attempts_ >= kMaxObjectAttempts || unnamed_failures_ > 0) return true;
+bool SyncLedger::is_404_final(const Object& object) const {
+  if (failed_attempts_ >= kMaxObjectAttempts) return true;
+  if (!object.last) return failures_of(object.path) > 0;
 
   // The failure of an earlier version does not count, unless no attempt is left.
-  const bool is_other_version = object.last && object.differs_from(object.last);
-  return is_other_version ? is_last_chance(object) : failures_of(object.path) > 0;
-}
-
-// The first listing lacks this version, and no attempt has failed for it.
-bool SyncLedger::is_short_lived(const Object& object) const {
-  const bool is_new = !object.first || object.first->tag != object.now->tag;
-  return is_new && failures_of(object.path) == 0;
+  if (object.differs_from(object.last)) return is_last_chance(object);
+  return failures_of(object.path) > 0 || unnamed_failures_ > 0;
 }
 
 // ---- actions ----
@@ -118,8 +117,7 @@ SyncLedger::Read SyncLedger::second_reads() const {
   for (std::size_t i = 0; i < objects_.size(); ++i) {
     if (objects_[i].stage != Stage::kNotFoundOnce) continue;
     read.objects.push_back(i);
-    const bool is_decisive = skips_ == Skips::kNone || may_skip(objects_[i]);
-    read.pauses_first |= is_decisive && !has_missed_objects_;
+    read.pauses_first |= is_404_final(objects_[i]) && !had_vanished_objects_;
   }
   return read;
 }
@@ -153,43 +151,23 @@ SyncLedger::Read SyncLedger::first_reads() const {
 }
 
 SyncLedger::Action SyncLedger::after_reads() const {
-  std::vector<std::string> missing, lasting;
-  std::vector<std::size_t> others;
-  std::uint64_t missing_bytes = 0, other_bytes = 0;
-  for (std::size_t i = 0; i < objects_.size(); ++i) {
-    const Object& object = objects_[i];
+  Fail missing{Fail::Reason::kMissing, {}}, vanished{Fail::Reason::kTooManyVanished, {}};
+  std::uint64_t vanished_bytes = 0, listed_bytes = 0;
+  for (const Object& object : objects_) {
+    if (object.now) listed_bytes += object.now->bytes;
     if (object.stage == Stage::kMissing) {
-      missing.push_back(object.path);
-      missing_bytes += object.now->bytes;
-      if (!is_short_lived(object)) lasting.push_back(object.path);
-    } else if (object.now && object.now->bytes > 0) {
-      others.push_back(i);
-      other_bytes += object.now->bytes;
+      missing.names.push_back(object.path);
+    } else if (object.stage == Stage::kVanished) {
+      vanished.names.push_back(object.path);
+      vanished_bytes += object.now->bytes;
     }
   }
-  if (missing.empty()) return Commit();
+  if (!missing.names.empty()) return is_confirmed_ ? Action(missing) : Action(Confirm());
 
-  // A server that finds none of its objects says nothing about any of them.
-  if (server_ == Server::kFindsNothing) return Fail{Fail::Reason::kReadFailed, missing};
-  if (server_ == Server::kUnprobed) {
-    Probe probe;
-    for (std::size_t i = 0; i < others.size(); i += 1 + others.size() / kMaxServerProbes)
-      probe.objects.push_back(others[i]);
-    return probe;
-  }
-
-  // Each listing has had other short-lived objects, so the next run would have them too. They must
-  // not block --delete for ever, unless they are large enough to have replaced much of the data.
-  if (lasting.empty()) {
-    const bool are_small = missing_bytes < other_bytes * kMaxSkippedPercent / 100;
-    return are_small && failed_attempts_ >= kMaxObjectAttempts ? Commit() : Commit{missing};
-  }
-
-  const std::size_t most =
-      std::max(kMaxSkippedObjects, (lasting.size() + others.size()) * kMaxSkippedPercent / 100);
-  if (lasting.size() > most || missing_bytes > other_bytes)
-    return Fail{Fail::Reason::kTooManyMissing, lasting};
-  return Commit{missing};
+  // Each listing may have other short-lived objects, so the next run would have them too. They must
+  // not fail every sync, unless they are large enough to have been much of the data.
+  if (vanished_bytes * 100 > listed_bytes * kMaxVanishedPercent) return vanished;
+  return Commit();
 }
 
 }  // namespace p2p::engine

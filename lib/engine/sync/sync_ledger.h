@@ -9,13 +9,12 @@
 // Order of calls, for each failed attempt:
 //
 //   on_changed(), perhaps after on_damaged()   next() is ListAgain or Fail
-//   on_listed()                                next() is Read, Probe, Commit or Fail
+//   on_listed()                                next() is Read, Confirm, Commit or Fail
 //   for Read: on_read() or on_unread() for each of its objects, and next() again
-//   for Probe: on_probed(), and next() again
+//   for Confirm: on_confirmed(), and next() again
 //
-// After Commit, the download runs. The rule for --delete: it is suspended while an object is listed
-// but not found, unless all such objects are new, small, and still appear after
-// kMaxObjectAttempts attempts. storage/update/sync_rule.h applies that to the kinds of targets.
+// After Commit, the download runs. An object that is not found fails the fetch, unless it is small
+// and a later listing shows that it was deleted.
 #pragma once
 
 #include <cstdint>
@@ -30,9 +29,8 @@ namespace p2p::engine {
 
 // A fetch fails once one object has changed during this many attempts.
 inline constexpr unsigned kMaxObjectAttempts = 5;
-// If more objects stay listed but are not found, by both measures, the server is at fault.
-inline constexpr std::size_t kMaxSkippedObjects = 2, kMaxSkippedPercent = 10;
-inline constexpr std::size_t kMaxServerProbes = 16;
+// Deleted objects with a larger share of the bytes may have been replaced by unlisted ones.
+inline constexpr std::size_t kMaxVanishedPercent = 10;
 
 class SyncLedger {
  public:
@@ -44,7 +42,8 @@ class SyncLedger {
     kNotFoundOnce,
     kLeftToDownload,
     kSpooled,
-    kMissing,  // the attempt goes on without it
+    kMissing,   // it is not found, and no further attempt is made for it
+    kVanished,  // it has left the listing too, so the attempt goes on without it
   };
   struct Object {
     std::string path;
@@ -54,12 +53,6 @@ class SyncLedger {
     Stage stage = Stage::kListed;
 
     bool differs_from(const std::optional<Version>& earlier) const;
-  };
-  // The objects that a fetch may leave out if they are not found.
-  enum class Skips {
-    kNone,     // it is for a single object
-    kChanged,  // its command cannot be told which are missing
-    kAny,
   };
   enum class ReadFailure {
     kNotFound,
@@ -72,37 +65,32 @@ class SyncLedger {
     std::vector<std::size_t> objects;
     bool pauses_first = false;  // a 404 may be brief
   };
-  // Does the server find any of these?
-  struct Probe {
-    std::vector<std::size_t> objects;
-  };
+  // Does a new listing still have the missing objects?
+  struct Confirm {};
   struct ListAgain {};
-  struct Commit {
-    std::vector<std::string> missing;  // unless it is empty, nothing may be deleted
-  };
+  struct Commit {};
   struct Fail {
     enum class Reason {
       kKeepsChanging,  // `names` is empty if the object is unknown
       kNeverVerified,  // it was spooled, but its check has needed another read
       kReadFailed,     // the error of its last read explains it
-      kTooManyMissing,
+      kMissing,
+      kTooManyVanished,
     };
     Reason reason;
     std::vector<std::string> names;
   };
-  using Action = std::variant<Read, Probe, ListAgain, Commit, Fail>;
+  using Action = std::variant<Read, Confirm, ListAgain, Commit, Fail>;
 
   // The target's file of this object fails its checksum.
   void on_damaged(const std::string& path) { damaged_.insert(path); }
   // An attempt has failed. `paths` is empty if it does not know which object has changed.
   void on_changed(std::set<std::string> paths);
   // `objects` are sorted by path. `chunk_bytes` is that of the previous download.
-  void on_listed(std::vector<Object> objects, std::uint64_t chunk_bytes, Skips skips);
+  void on_listed(std::vector<Object> objects, std::uint64_t chunk_bytes);
   void on_read(std::size_t object, Version version);
   void on_unread(std::size_t object, ReadFailure why);
-  void on_probed(bool has_found) {
-    server_ = has_found ? Server::kFindsOthers : Server::kFindsNothing;
-  }
+  void on_confirmed(const std::set<std::string>& listed);
   void on_spool_lost() { spooled_.clear(); }
 
   Action next() const;
@@ -117,11 +105,8 @@ class SyncLedger {
   bool is_last_chance(const Object& object) const;
 
  private:
-  enum class Server { kUnprobed, kFindsOthers, kFindsNothing };
-
   unsigned failures_of(const std::string& path) const;
-  bool may_skip(const Object& object) const;
-  bool is_short_lived(const Object& object) const;
+  bool is_404_final(const Object& object) const;
   Action after_failure() const;
   Read second_reads() const;
   Read first_reads() const;
@@ -134,15 +119,14 @@ class SyncLedger {
 
   // These describe the previous attempt.
   std::set<std::string> stale_;
-  bool has_missed_objects_ = false;
+  bool had_vanished_objects_ = false;
 
   // These describe the current attempt.
   bool is_listed_ = false;
   std::vector<Object> objects_;
   std::set<std::string> unusable_;
   std::uint64_t chunk_bytes_ = 0;
-  Skips skips_ = Skips::kNone;
-  Server server_ = Server::kUnprobed;
+  bool is_confirmed_ = false;
 };
 
 }  // namespace p2p::engine

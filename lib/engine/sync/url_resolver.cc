@@ -158,23 +158,23 @@ class UrlResolver::Resolution {
   }
 
   void spool_changes(const std::shared_ptr<origin::Listing>& listing) {
-    using enum SyncLedger::Skips;
-    const auto skips = !listing->is_folder               ? kNone
-                       : consumer_->notes.retry_key != 0 ? kAny
-                                                         : kChanged;
+    origin::ListOptions list_options = scope_.options();
+    list_options.checks_access = false;
+    const auto list_again = [list_options, client = context_.origins, source = source_,
+                             part = request_.part]() -> Result<origin::Listing> {
+      P2P_ASSIGN(UrlListing found, list_url(*client, source, part, list_options));
+      return std::move(found.listing);
+    };
     const SpoolOptions options{scope_.spool_folder(), scope_.connections(), scope_.throttle(),
                                scope_.options().stop, scope_.options().timeout};
 
     activity_ = "reading the changed objects of ";
     scope_.run(
         [=, client = context_.origins, attempts = attempts_] {
-          return attempts->prepare(*client, *listing, skips, options);
+          return attempts->prepare(*client, *listing, list_again, options);
         },
         [this, listing](const Result<std::string>& warning) {
           if (!warning) return end(warning.error());
-          // A stored version may replace a replica or a model, and does not say what it lacks.
-          if (!source_.compare && !attempts_->missing().empty())
-            return end(missing_object_error(attempts_->missing().front()));
           if (!warning->empty()) consumer_->warn(*warning);
           identify(listing, &Resolution::on_whole_blob);
         });
@@ -195,6 +195,7 @@ class UrlResolver::Resolution {
   void on_whole_blob(BlobSource blob) {
     if (consumer_->mounts_listing()) return on_mounted_listing(std::move(blob));
     if (blob.listing->bucket) {
+      if (blob.listing->checksums) blob.listing->checksums->choose_probes(blob.listing->objects);
       attempts_->on_listed(blob.listing);
       expect_changes();
     }
@@ -281,7 +282,6 @@ class UrlResolver::Resolution {
 
   void compare(const BlobSource& blob) {
     ObjectList objects{manifest_of(blob), blob.ids, unmatched_};
-    if (consumer_->notes.retry_key != 0) objects.missing = attempts_->missing();
     if (const auto& damaged = attempts_->damaged(); !damaged.empty())
       objects.ids = ids_where(
           blob.ids, [&](ChunkIndex i) { return !damaged.contains(blob.listing->objects[i].path); });
@@ -366,7 +366,7 @@ class UrlResolver::Resolution {
 
   // Whether the download will use this caller's credentials, and a late refusal does no harm.
   bool may_leave_to_download(const BlobSource& blob) const {
-    if (may_delete_first_ || !attempts_->missing().empty()) return false;
+    if (may_delete_first_) return false;
     if (is_private_download(blob)) return true;
     // Other requests may pass on bytes as they arrive.
     const bool waits_for_end =

@@ -101,10 +101,9 @@ bool FetchTurn::try_take() {
   return true;
 }
 
-void FetchTurn::hand_over(const std::filesystem::path& placed, bool lacks_objects) {
+void FetchTurn::hand_over(const std::filesystem::path& placed) {
   const std::int64_t tag = inode_tag_of(placed);
-  // In this order, so that a listener who sees the last also sees the others.
-  if (lacks_objects) lock(lacks_key_, tag);
+  // In this order, so that a listener who sees the second also sees the first.
   lock(selection_key_, tag);
   lock(source_key_, tag);
   const auto deadline = std::chrono::steady_clock::now() + kTurnHandoverTimeout;

@@ -32,7 +32,8 @@ class FetchTurn {
   // The result of a holder with the same source and variant.
   struct Placed {
     std::int64_t inode_tag;
-    bool lacks_objects, has_same_selection;
+    bool lacks_objects;  // only 0.8.0 hands over such a result
+    bool has_same_selection;
 
     // False also if this user cannot read it.
     bool is_at(const std::filesystem::path& path) const;
@@ -49,7 +50,7 @@ class FetchTurn {
   // both get false, so retry after a random pause. True on a file system without locks.
   bool try_take();
   // Ends the turn once the listeners know that `placed` is finished. Blocks.
-  void hand_over(const std::filesystem::path& placed, bool lacks_objects);
+  void hand_over(const std::filesystem::path& placed);
   void release();
   // Skips the next heartbeat. Call it as long as no data arrives.
   void report_stall() { is_stalled_ = true; }

@@ -71,7 +71,8 @@ std::vector<MovedRange> unchanged_files(const HashRecord& record, const Looks& l
   RecordedFiles recorded(record.files, looks.purpose);
   for (std::uint64_t end = 0; const FileEvidence& look : looks.files) {
     const std::uint64_t offset = std::exchange(end, end + look.size_bytes());
-    if (const auto earlier = recorded.offset_of(look))
+    const auto earlier = recorded.offset_of(look);
+    if (earlier && !looks.lower_inodes.contains(look.stamp().inode))
       append_moved(ranges, {offset, *earlier, look.size_bytes()});
   }
   return ranges;

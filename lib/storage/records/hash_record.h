@@ -9,6 +9,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <unordered_set>
 #include <vector>
 
 #include "absl/container/flat_hash_set.h"
@@ -47,6 +48,8 @@ struct HashRecord {
 struct Looks {
   std::vector<FileEvidence> files;
   FileEvidence::Purpose purpose = FileEvidence::Purpose::kSkipHash;
+  // Files in a lower layer of an overlay, whose hashes are never reused either.
+  std::unordered_set<std::uint64_t> lower_inodes = {};
 };
 
 // The bytes of such a content that lie in files which are as the record has them.

@@ -4,10 +4,13 @@
 #include <atomic>
 #include <mutex>
 
+#include "absl/strings/str_cat.h"
+#include "content/name_pattern.h"
 #include "crypto/digest.h"
 #include "crypto/keys.h"
 #include "os/on_threads.h"
 #include "os/state_file.h"
+#include "storage/files/change_times.h"
 #include "storage/files/folders.h"
 #include "storage/records/seed_state.h"
 #include "storage/update/surplus.h"
@@ -18,7 +21,7 @@ namespace {
 
 // Bounds the index, since files outside a selection are not looked for.
 constexpr std::size_t kMaxEarlierFiles = 200'000;
-constexpr char kListedButNotFound[] = " is listed, but not found";
+constexpr std::size_t kMaxNamedMissing = 100;
 
 // Each fetch leaves one entry without a stamp in the index, which is sorted. It has a random number
 // for its size, and the key of the whole listing.
@@ -80,8 +83,7 @@ SyncSituation UrlCopy::situation() const {
   const auto is_data = [](const Entry& each) {
     return each.is_file() && !is_emr_marker(each.path);
   };
-  SyncSituation now{.has_missing = !objects_.missing.empty(),
-                    .has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
+  SyncSituation now{.has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
                     .has_max_delete = placement_.max_deletes != UINT64_MAX};
 
   std::error_code ignored;
@@ -94,30 +96,28 @@ SyncSituation UrlCopy::situation() const {
     return !is_emr_marker(path) && !open_folder(target_ / path);
   };
   now.would_delete_files = !now.has_data && deletable_ && std::ranges::any_of(*deletable_, is_file);
-  now.has_deleted = now.has_missing && deleted() > 0;
   return now;
 }
 
 bool UrlCopy::may_empty_copy() const {
   const SyncSituation now = situation();
-  return may_delete() && !now.has_data && (now.would_delete_files || needs_all_);
+  return !now.has_data && (now.would_delete_files || needs_all_);
 }
 
-Error missing_object_error(const std::string& path) {
-  return corrupt_error(path, kListedButNotFound, "; try again once all objects can be read");
+Error missing_objects_error(const std::vector<std::string>& paths) {
+  Error why = corrupt_error(paths.front(), " is listed, but not found");
+  if (paths.size() > 1) absl::StrAppend(&why.message, ", like ", paths.size() - 1, " more");
+  why.message += "; try again later, or to go on without what is missing, pass";
+  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedMissing); ++i)
+    absl::StrAppend(&why.message, " --except ", exclude_argument(paths[i]));
+  return why;
 }
 
 Status UrlCopy::check_verdict() const {
   constexpr char kNoObjects[] = "there are no objects under the prefix";
   switch (verdict_) {
     case SyncVerdict::kCommit:
-    case SyncVerdict::kCommitWithoutDeletions:
       break;
-    case SyncVerdict::kRefuseIncomplete:
-      return missing_object_error(objects_.missing.front());
-    case SyncVerdict::kRefuseOverwrite:
-      return corrupt_error(objects_.missing.front(), kListedButNotFound,
-                           ", and --overwrite could delete its only copy; --update keeps it");
     case SyncVerdict::kRefuseEmpty:
       return usage_error(Cause::kNotFound, kNoObjects,
                          "; only --update --delete with --max-delete empties a copy");
@@ -126,10 +126,6 @@ Status UrlCopy::check_verdict() const {
                          " only if --max-delete allows it, as with --max-delete ",
                          deletable_->size());
   }
-
-  for (const std::string& path : objects_.missing)
-    if (struct stat found{}; lstat((target_ / path).c_str(), &found) != 0 && errno == ENOTDIR)
-      return corrupt_error(path, kListedButNotFound, ", and its folder would replace a file");
   return {};
 }
 
@@ -176,6 +172,7 @@ bool UrlCopy::is_weakly_confirmed(const Opened& file, const FileId& id, Record r
 }
 
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
+  if (!objects.missing.empty()) return missing_objects_error(objects.missing);
   objects_ = objects;
   objects_.ids = without_weak_checksums(objects.ids, weak_checksum_);
   const std::vector<Entry>& entries = objects.manifest->entries;
@@ -203,6 +200,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   seen_.assign(entries.size(), 0);
   if (!root) return held;
 
+  const LowerLayers lower = LowerLayers::at(target_);
   std::atomic<std::size_t> next = 0;
   std::once_flag failed;
   Status failure;
@@ -216,7 +214,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
       const FileStamp stamp = stamp_of(**status);
       seen_[i] = indexed_stamp(stamp);
       if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
-      records_[i] = find_record(stamp, id.key);
+      if (!lower.may_contain(stamp)) records_[i] = find_record(stamp, id.key);
       if (stamp.size_bytes > 0 && is_up_to_date(root, i, id, stop)) found_[i] = stamp;
     }
   });

@@ -32,8 +32,8 @@ enum class WeakChecksum {
 // Leaves only the checksums that identify a file by themselves.
 FileIds without_weak_checksums(FileIds ids, WeakChecksum kind);
 
-// For SyncVerdict::kRefuseIncomplete.
-Error missing_object_error(const std::string& path);
+// For objects that are listed, but not found. `paths` is not empty.
+Error missing_objects_error(const std::vector<std::string>& paths);
 
 class UrlCopy {
  public:
@@ -47,8 +47,6 @@ class UrlCopy {
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
 
-  // False if compare() has suspended --delete.
-  bool may_delete() const { return verdict_ == SyncVerdict::kCommit; }
   // Whether compare() has found no data, and only --max-delete can still keep a copy's files.
   // Blocks.
   bool may_empty_copy() const;

@@ -94,7 +94,7 @@ class LiveScan {
 
   std::shared_ptr<Manifest> manifest_;
   std::filesystem::path root_;
-  std::map<dev_t, std::filesystem::path> devices_;
+  ChangeTimes devices_;
   FileSet::Mode mode_;
   std::int64_t walked_ns_;
   bool is_retry_ = false;

@@ -166,11 +166,8 @@ Status prepare_for_hashing(Manifest& manifest, const std::string& given,
                                 "; seed it in parts, or as a tar file");
 }
 
-Looks looks_on(const std::map<dev_t, fs::path>& devices, std::vector<FileEvidence> files) {
-  Looks looks{std::move(files)};
-  for (const auto& [device, file] : devices)
-    looks.purpose = std::max(looks.purpose, FileEvidence::skip_hash_at(file));
-  return looks;
+Looks looks_on(const ChangeTimes& devices, std::vector<FileEvidence> files) {
+  return {std::move(files), devices.purpose(), devices.lower_inodes()};
 }
 
 HashRecord record_of(const Manifest& manifest, Looks looks, std::int64_t first_look_ns) {
@@ -187,7 +184,7 @@ HashRecord record_of(const Manifest& manifest, Looks looks, std::int64_t first_l
 
   const auto has_xattrs = [](const Metadata& each) { return !each.xattrs.empty(); };
   if (std::ranges::none_of(manifest.archive->entries, has_xattrs) &&
-      looks.purpose != FileEvidence::Purpose::kSkipHashWithoutCtime)
+      looks.purpose != FileEvidence::Purpose::kSkipHashWithoutCtime && looks.lower_inodes.empty())
     record.no_xattrs_before_ns = settled_before_ns(first_look_ns);
   return record;
 }

@@ -9,9 +9,7 @@ namespace p2p {
 Status prepare_for_hashing(Manifest& manifest, const std::string& given,
                            const ScanOptions& options);
 
-// `devices` has a file on each file system of the content.
-Looks looks_on(const std::map<dev_t, std::filesystem::path>& devices,
-               std::vector<FileEvidence> files);
+Looks looks_on(const ChangeTimes& devices, std::vector<FileEvidence> files);
 
 // Fills in the hashes that `options` knows for these files. Returns the other chunks.
 Bitfield take_known(Manifest& manifest, const ScanOptions& options, const Looks& looks);

@@ -488,7 +488,7 @@ class Walk {
 
     const struct stat& status = file.status;
     note_lost_mode(file.path, status, file.shown);
-    devices_.try_emplace(status.st_dev, file.shown);
+    devices_.add(status, file.shown);
     add_entry({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
                std::move(file.path), static_cast<std::uint64_t>(status.st_size), ""},
               status, std::move(metadata));
@@ -571,7 +571,7 @@ class Walk {
   std::vector<Entry> entries_;
   std::vector<std::string> vanished_, skipped_, temporary_;
   std::vector<FileId> ancestors_;
-  std::map<dev_t, fs::path> devices_;
+  ChangeTimes devices_;
   std::vector<FileStamp> stamps_;  // by entry
   // These are only for an archive.
   std::vector<Metadata> metadata_;  // by entry

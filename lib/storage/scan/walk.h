@@ -10,6 +10,7 @@
 #include "content/excludes.h"
 #include "content/manifest.h"
 #include "content/part.h"
+#include "storage/files/change_times.h"
 #include "storage/files/file_set.h"
 #include "storage/records/hash_record.h"
 
@@ -39,7 +40,7 @@ struct Walked {
   FileSet::Parts parts;        // for FileSet, too; one for each of several paths
   // What the person should know, a sentence each: what was left out, and who cannot fetch it.
   std::vector<std::string> notes;
-  std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
+  ChangeTimes devices;
   // Paths that were listed, and gone a moment later. A folder's ends in '/'.
   std::vector<std::string> vanished = {};
   std::vector<FileStamp> stamps = {};     // one for each file

@@ -1,4 +1,4 @@
-// Decides whether a listing that lacks objects may be applied to a target. It does no I/O.
+// Decides whether a listing without data may be applied to a target. It does no I/O.
 #pragma once
 
 namespace p2p {
@@ -11,25 +11,19 @@ struct SyncSituation {
   };
 
   Target target = Target::kOther;
-  bool has_missing = false;  // an object is listed, but not found
-  bool has_data = true;      // the listing has more than folder markers
+  bool has_data = true;  // the listing has more than folder markers
   bool has_max_delete = false;
   bool would_delete_files = false;  // by --delete, if the listing has no data
-  bool has_deleted = false;         // an earlier attempt has needed the space
 };
 
 enum class SyncVerdict {
   kCommit,
-  kCommitWithoutDeletions,
-  kRefuseIncomplete,
-  kRefuseOverwrite,    // it could delete the only copy of a missing object
   kRefuseEmpty,        // of a whole target
   kRefuseEmptyUpdate,  // --max-delete would allow it
 };
 
 // A prefix with only folder markers may be a drained inbox or a failed upload, so it empties a copy
-// only with --max-delete. A missing object may have replaced others, as in a compaction, so nothing
-// is deleted or replaced whole while there is one.
+// only with --max-delete.
 constexpr SyncVerdict sync_verdict_for(const SyncSituation& now) {
   using enum SyncVerdict;
   using Target = SyncSituation::Target;
@@ -38,9 +32,7 @@ constexpr SyncVerdict sync_verdict_for(const SyncSituation& now) {
     if (now.would_delete_files) return kRefuseEmptyUpdate;
   }
 
-  if (!now.has_missing) return kCommit;
-  if (now.target == Target::kPassedOn || now.has_deleted) return kRefuseIncomplete;
-  return now.target == Target::kOverwritten ? kRefuseOverwrite : kCommitWithoutDeletions;
+  return kCommit;
 }
 
 }  // namespace p2p

@@ -19,6 +19,7 @@
 #include "os/on_threads.h"
 #include "storage/download/place.h"
 #include "storage/download/staged_tree.h"
+#include "storage/files/change_times.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
 #include "storage/records/suspects.h"
@@ -161,7 +162,6 @@ Result<Surplus> UpdatePlan::search_surplus() const {
   P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
                                            patterns_, objects.unmatched, root_, target_));
   if (const auto& earlier = placement_.url_copy->deletable()) spare_new_paths(surplus, *earlier);
-  if (!placement_.url_copy->may_delete()) spare_new_paths(surplus, {});
   return surplus;
 }
 
@@ -304,7 +304,8 @@ Status UpdatePlan::look_at_entries(const HashRecord* known) {
   P2P_TRY(in_batches(entries_.size(), look));
 
   looked_ns_ = file_clock_ns();
-  const bool has_ctimes = mounts_.empty() && !file_system_.is_unknown();
+  const bool has_ctimes =
+      mounts_.empty() && !file_system_.is_unknown() && !file_system_.has_lower_layers;
   if (restores_ && has_ctimes && std::ranges::none_of(entries_, &Found::has_xattrs))
     no_xattrs_before_ns_ = settled_before_ns(began_ns_);
   return {};
@@ -452,6 +453,7 @@ Status UpdatePlan::hash_files(const PlaceRecords* records, const HashRecord* kno
   files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
   std::vector<FileEvidence> seen;
   Looks looks{{}, FileEvidence::skip_hash_at(target_)};  // with the content's sizes
+  const LowerLayers lower = LowerLayers::at(target_);
   seen.reserve(entries_.size());
   looks.files.reserve(entries_.size());
   for (std::size_t i = 0; i < entries_.size(); ++i) {
@@ -460,6 +462,7 @@ Status UpdatePlan::hash_files(const PlaceRecords* records, const HashRecord* kno
     seen.push_back(FileEvidence::of_look(stamp_of(found(i))));
     const bool is_reliable =
         has_size(found(i), entry) && !evidence(i).is_none() &&
+        !lower.may_contain(stamp_of(found(i))) &&
         (!is_mounted_over(path_of(i)) || !FileSystem::at(shown_root_ / path_of(i)).is_unknown());
     looks.files.push_back(is_reliable ? evidence(i) : FileEvidence::none(entry.size_bytes));
   }

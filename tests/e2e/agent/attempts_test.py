@@ -310,7 +310,7 @@ class Access(Attempts):
 
     @cases(("verify",), ("fetch",))
     def test_a_comparison_with_the_agent_flag_gives_the_proxy_advice(self, command):
-        self.hide_md5s()
+        self.s3.headers_of = lambda _: {"Server": "AmazonS3"}  # without checksums, the agent is left out
         host = self.proxied_host()
         process = host.start(*self.comparison(command, host), "--agent", host.env["P2P_AGENT"])
         self.assert_refused(process, (UNREACHABLE, PROXY_ADVICE))

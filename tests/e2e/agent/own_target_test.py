@@ -426,7 +426,7 @@ class SmallDisks(Sources):
                                            else request.reply(404, "<Error><Code>NoSuchKey</Code></Error>"))
         fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete")
         fetch.wait()
-        self.assertIn("are deleted already" if is_found else "cannot be found", fetch.error_text())
+        self.assertIn("are deleted already" if is_found else "but not found", fetch.error_text())
         self.assertEqual((host.got / "large").exists(), not is_found)
 
     def test_the_deletions_of_an_earlier_attempt_are_counted(self):

@@ -152,6 +152,17 @@ class FileSystems(Targets):
         self.assertIn("pass --update --delete", done.stderr)
         self.assert_copies(relay, self.source)
 
+    def test_hashes_are_reused_only_in_the_upper_layer_of_an_overlay(self):
+        """The next image may have other bytes under the same stamps."""
+        done = self.in_mounts('mount -t tmpfs none srv; cd srv; mkdir low; head -c 40M /dev/urandom >low/old; sleep 0.1; mkdir up work root;'
+                              'mount -t overlay -o lowerdir=low,upperdir=up,workdir=work,userxattr none root || exit 77;'
+                              'cp root/old root/new; sleep 2.2; for name in old new old new; do rm -f link;'
+                              '"$0" seed root/$name --no-agent --listen 127.0.0.1:0 >link 2>$name.log &'
+                              'until [ -s link ]; do sleep 0.05; done; kill $!; wait; done; grep -l "nothing has changed" old.log new.log', "")
+        if done.returncode == 77:
+            self.skipTest("overlayfs cannot be mounted")
+        self.assertEqual((done.returncode, done.stdout), (OK, "new.log\n"), done.stderr)
+
 
 if __name__ == "__main__":
     unittest.main()

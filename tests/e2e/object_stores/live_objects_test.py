@@ -14,7 +14,7 @@ import unittest
 
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, Synced
 from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, for_each
-from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from tests.kit.harness import CORRUPT, DISK_FULL, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples
 from tests.kit.object_stores import Hub, etag_of
 from tests.kit.waiting import wait_until
@@ -355,7 +355,8 @@ class Damage(Live):
         self.sync(host, "--update", *flags)
         self.assertEqual((host.got / "d/2.json").read_bytes(), self.files["d/2.json"])
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".json") else self.respond(request)
-        self.sync(host, "--update", *flags)
+        self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--update", *flags).wait(), CORRUPT)
+        self.assert_has(host.got, self.files)
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_the_etag_of_an_upload_in_parts_is_checked_without_tls(self, agent, flags):
@@ -443,12 +444,26 @@ class Damage(Live):
                                            else self.respond(request))
         self.assert_refused(self.host().start("fetch", PREFIX, "-o", self.folder / "got"), (CORRUPT, "d/2.json at .* status 404(?!.*--except)"))
 
-    def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
-        self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
+    def test_a_mismatch_with_an_etag_that_nothing_proves_to_be_an_md5_is_named(self):
+        self.s3.headers_of = lambda key: {"Server": "nginx", "ETag": etag_of(b"other bytes") if key == "data/d/2.json" else '"opaque"'}
         host = self.host(agent=True)
         for target in ("downloaded", "from-the-store"):
             self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
                           host.run("fetch", PREFIX, "-o", self.folder / target).error_text())
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_a_mismatch_fails_if_the_servers_other_etags_are_md5s(self, agent, flags):
+        """The object is checked first, and an update downloads no other."""
+        self.sync(updated := self.host(agent), "--update", *flags)
+        old = dict(self.files)
+        self.put("A", os.urandom(20_000))
+        self.damage("A", 999, {"Server": "nginx"})
+        for host in (updated, self.host(agent)):
+            fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", *flags)
+            self.assert_refused(fetch, (CORRUPT, "A has a checksum mismatch.* --except '/A'"))
+            self.assertFalse((host.got / "A").exists())
+        updated.run("fetch", PREFIX, "-o", updated.got, "--update", "--except", "/A", *flags)
+        self.assert_has(updated.got, old)
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):
@@ -472,18 +487,17 @@ class Damage(Live):
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
     @cases(AGENT, ONLY_COPY, (True, ("--pin",)))
-    def test_only_a_rehash_without_an_agent_vouches_for_an_object_without_a_checksum(self, agent, flags):
+    def test_verify_and_a_rehash_read_an_object_without_a_checksum_from_its_origin(self, agent, flags):
         self.start_cluster(key=True)
         self.damage("d/2.json", server={"x-amz-server-side-encryption": "aws:kms"})
         host, other = self.host(agent), self.host()
         host.run("fetch", PREFIX, "-o", host.got, *flags)
         self.sync(other, "--update", "--rehash", *self.network_flags)
-        rehash = ("fetch", PREFIX, "-o", host.got, "--update", "--rehash")
-        for command in (("verify", PREFIX, host.got), (*rehash, "--dry-run"), rehash):
-            self.assertIn("unverified copy. Pass --no-agent", host.run(*command).error_text())
-        self.assertIn("as the agent has downloaded them", host.run("verify", PREFIX, host.got).first_line())
-        self.assertEqual(host.start("verify", PREFIX, host.got, "--no-agent").wait(), CORRUPT)
-        self.assertEqual(self.sync(host, "--update", "--rehash", "--no-agent")["updated"]["replaced"], 1)
+        host.run("verify", PREFIX, other.got)
+        host.run("fetch", PREFIX, "-o", other.got, "--update", "--rehash")
+        self.assert_has(other.got, self.files)
+        self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
+        self.assertEqual(self.sync(host, "--update", "--rehash", *flags)["updated"]["replaced"], 1)
         self.sync(host, "--update", *flags)
         if PREFIX in host.listed():
             host.run("rm", PREFIX)
@@ -492,27 +506,33 @@ class Damage(Live):
             self.sync(host, "--update", *flags)
         host.run("verify", PREFIX, host.got, "--no-agent")
 
-    def test_a_local_edit_is_found_and_repaired_by_the_agents_copy(self):
+    def test_a_local_edit_is_found_and_repaired_beside_an_agent(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode()), "x-amz-server-side-encryption": "aws:kms"}
         self.sync(host := self.host(agent=True))
         flip_bytes(host.got / "d/1.bin", [5])
         self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
-        self.sync(host, "--update", "--rehash", reads=0)
+        self.sync(host, "--update", "--rehash", reads=self.total())
         self.assertIn(PREFIX, host.listed())
 
     def test_an_sse_s3_object_is_read_again_but_may_have_any_etag(self):
         self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
         self.damage("d/2.json", server=(server := {"Server": "MinIO", "x-amz-server-side-encryption": "AES256"}))
         self.sync(self.host())
-        self.s3.headers_of = lambda key: {**server, "ETag": etag_of(b"other")} if key == "data/d/2.json" else server
+        self.s3.headers_of = lambda key: {**server, "ETag": etag_of(key.encode())}
         self.sync(self.host())
 
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
-        self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
-        self.assertTrue(host.listed()[PREFIX]["pinned"])
+        done = self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
+        self.assertEqual((host.listed()[PREFIX]["id"], host.listed()[PREFIX]["pinned"]), (done["id"], True))
         self.s3.headers_of = lambda _: {"Server": "AmazonS3"}
         flip_bytes(host.got / "d/1.bin", [5])
         self.sync(host, "--update", "--rehash", reads=0)
+
+    def test_the_only_copy_of_a_prefix_is_pinned_by_its_url(self):
+        self.sync(host := self.host(agent=True), "--copy", "none")
+        self.assert_refused(host.start("pin", PREFIX), (USAGE, "--store-only --pin"))
+        self.assert_reads(host, PREFIX, "--store-only", "--pin", reads=0)
+        self.assertTrue(host.listed()[PREFIX]["pinned"])
 
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
@@ -544,35 +564,29 @@ class Missing(Live):
         self.put("d/2.json", os.urandom(5000))
 
     @cases(ALONE, AGENT, (True, ("--store-only",)))
-    def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
+    def test_an_object_that_is_listed_but_not_found_fails_the_fetch(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(gone) else self.respond(request)
-        if flags:  # a stored version would not say what it lacks
-            return self.assert_refused(host.start("fetch", PREFIX, *flags), (CORRUPT, "is listed, but not found"))
-        fetch = host.run("fetch", PREFIX, "--json", "-o", host.got)
-        self.assertCountEqual(fetch.json_lines()[-1]["not_found"], gone)
-        self.assertIn("README.md (listed, but not found), d/2.json (listed, but not found)", fetch.error_text())
-        self.files = {name: data for name, data in self.files.items() if name not in gone}
-        self.sync(host)
+        command = ("fetch", PREFIX, *(flags or ("-o", host.got)))
+        while (fetch := host.start(*command)).wait() != OK:
+            self.assert_refused(fetch, (CORRUPT, "is listed, but not found"))
+            self.assertFalse(host.got.exists())
+            command += tuple(shlex.split(re.search("--except .*", fetch.error_text())[0]))
+        self.assertEqual(command.count("--except"), len(gone))
+        if not flags:
+            self.assert_has(host.got, {name: data for name, data in self.files.items() if name not in gone})
 
     @cases(ALONE, AGENT, ONLY_COPY)
-    def test_delete_keeps_all_files_while_a_listed_object_is_not_found(self, agent, flags):
+    def test_a_target_stays_as_it_is_while_a_listed_object_is_not_found(self, agent, flags):
         self.sync(host := self.host(agent), "--update", *flags)
         old = dict(self.files)
         self.put("d/2.json", b"not found")
+        self.put("new", b"new")
         self.drop("d/4.bin")
-        self.files = old
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".json") else self.respond(request)
-        self.sync(host, "--update", "--delete", *flags)
-
-    @cases(ALONE, AGENT, ONLY_COPY)
-    def test_overwrite_does_not_delete_the_file_of_an_object_that_is_still_listed(self, agent, flags):
-        self.sync(host := self.host(agent), *flags)
-        old = dict(self.files)
-        self.put("d/2.json", b"not found")
-        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith("d/2.json") else self.respond(request)
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", *flags), (CORRUPT, "d/2.json is listed"))
-        self.assert_has(host.got, old)
+        for how in (("--update",), ("--update", "--delete"), ("--overwrite",)):
+            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (CORRUPT, "d/2.json is listed"))
+            self.assert_has(host.got, old)
 
     @cases(ALONE, AGENT)
     def test_a_single_404_drops_no_object(self, agent, _):
@@ -583,21 +597,6 @@ class Missing(Live):
         self.before_first_read("d/2.json", produce)
         self.on_read["d/new"] = lambda request: bool((self.on_read.pop("d/new"), request.reply(404, NO_SUCH_KEY)))
         self.sync(self.host(agent))
-
-    @cases(ALONE, AGENT, ONLY_COPY)
-    def test_nothing_is_deleted_while_its_replacement_is_not_found(self, agent, flags):
-        self.sync(host := self.host(agent), "--update", *flags)
-        old = dict(self.files)
-        self.put("d/compacted", old["d/2.json"])
-        self.drop("d/2.json")
-        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith("compacted") else self.respond(request)
-        command = ("fetch", PREFIX, "-o", host.got, *flags)
-        self.assertRegex(host.run(*command, "--update", "--delete").error_text(), "(?s)deletes nothing.*is unchanged, and incomplete")
-        self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
-        for name in ("d/2.json/compacted", "d/2.json/other"):
-            self.put(name, b"a part")
-        self.assert_refused(host.start(*command, "--update", "--delete"), (CORRUPT, "would replace a file"))
-        self.assert_has(host.got, old)
 
     @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"),
            (etag_of(b"old") + "\r\nLast-Modified: Thu, 01 Jan 1970 00:00:01 GMT", b"old"))
@@ -669,12 +668,6 @@ class Missing(Live):
         self.s3.respond = respond
         self.sync(self.host())
 
-    def test_a_small_prefix_fails_if_most_bytes_are_not_found(self):
-        for name in ("weights.shard", "config", "info"):
-            self.put(f"m/{name}", name.encode())
-        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".shard") else self.respond(request)
-        self.assert_refused(self.host().start("fetch", PREFIX + "m/", "-o", self.folder / "got"), (CORRUPT, "cannot be found, such as weights.shard"))
-
     @cases(ALONE, AGENT)
     def test_a_part_that_is_compacted_again_and_again_is_followed(self, agent, _):
         def compact(number):
@@ -687,7 +680,7 @@ class Missing(Live):
         self.assertIn("d/5.json", self.files)
 
     @cases(ALONE, AGENT)
-    def test_short_lived_objects_that_escape_the_sync_stop_deletions_only_if_they_are_large(self, agent, _):
+    def test_short_lived_objects_that_escape_the_sync_fail_it_only_if_they_are_large(self, agent, _):
         def respond(request):
             if "list-type" in request.query and "continuation-token" not in request.query:
                 self.put(f"tmp-{self.listings}", bytes(size))
@@ -698,13 +691,13 @@ class Missing(Live):
         self.sync(host := self.host(agent))
         self.drop("d/4.bin")
         size, self.s3.respond = OBJECT, respond
-        self.assertIn("deletes nothing", host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete").error_text())
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (CORRUPT, "keep vanishing"))
         self.assertTrue((host.got / "d/4.bin").exists())
         if agent:
-            self.assert_refused(stored := host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "is listed, but not found"))
-            self.assertNotIn("--except", stored.error_text())
+            self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "keep vanishing"))
         size = 100
-        self.sync(host, "--update", "--delete")
+        host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete")
+        self.assert_has(host.got, {name: data for name, data in self.files.items() if not name.startswith("tmp-")})
         if agent:
             host.run("fetch", PREFIX, "--store-only")
 
@@ -785,15 +778,13 @@ class Missing(Live):
         host.run("fetch", PREFIX, "-o", host.got)
         self.assertLess(self.listings, 15)
 
-    @cases((False, 20, 0, CORRUPT), (True, 3, 18, CORRUPT), (False, 3, 19, OK))
-    def test_many_objects_that_are_not_found_take_few_listings_and_over_a_tenth_fail(self, agent, gone, further, code):
-        for number in range(gone + further):
-            self.put(f"A{number}.gone" if number < gone else f"B{number}", b"x")
+    @cases(ALONE, AGENT)
+    def test_many_objects_that_are_not_found_take_few_listings(self, agent, _):
+        for number in range(20):
+            self.put(f"A{number}.gone", b"x")
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".gone") else self.respond(request)
         host = self.host(agent)
-        fetch = host.start("fetch", PREFIX, "-o", host.got)
-        self.assertEqual((fetch.wait(), host.got.exists()), (code, code == OK), fetch.error_text())
-        self.assertIn("listed, but not found" if code == OK else "cannot be found", fetch.error_text())
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got), (CORRUPT, "is listed, but not found"))
         self.assertLessEqual(self.listings, MAX_LISTINGS)
 
     def test_cp_copies_nothing_if_an_object_is_not_found(self):
@@ -801,10 +792,10 @@ class Missing(Live):
         self.on_read["d/2.json"] = lambda request: bool((request.reply(404, NO_SUCH_KEY),))
         for flags in ((), ("--update", "--delete")):
             self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", *flags), (CORRUPT, "d/2.json is listed"))
-            self.assertNotRegex(cp.error_text(), "--except|--delete")
+            self.assertNotIn("--delete", cp.error_text())
 
     @cases(ALONE, AGENT)
-    def test_a_waiting_fetch_names_the_object_that_the_writer_has_not_found(self, agent, _):
+    def test_a_waiting_fetch_fails_too_if_an_object_is_not_found(self, agent, _):
         host, arrived, gate = self.host(agent), threading.Event(), threading.Event()
         self.addCleanup(gate.set)
         self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404, NO_SUCH_KEY)))
@@ -813,24 +804,8 @@ class Missing(Live):
         second = host.start("fetch", PREFIX, "-o", host.got, "--json")
         second.wait_line(second.out, lambda line: "waiting for another process" in line)
         gate.set()
-        self.assertEqual(first.wait(), OK)
-        self.assertEqual(second.wait(), OK, second.error_text())
-        self.assertEqual(second.json_lines()[-1]["not_found"], ["d/2.json"])
-        self.assertIn("d/2.json is listed", second.error_text())
-
-    @cases(ALONE, AGENT)
-    def test_a_waiting_fetch_does_not_accept_the_outdated_file_that_an_update_has_kept(self, agent, _):
-        host, arrived, gate = self.host(agent), threading.Event(), threading.Event()
-        self.addCleanup(gate.set)
-        self.sync(host)
-        self.put("d/2.json", b"not found")
-        self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404, NO_SUCH_KEY)))
-        first = host.start("fetch", PREFIX, "-o", host.got, "--update")
-        wait_until(arrived.is_set, "the first fetch reads", first)
-        second = host.start("fetch", PREFIX, "-o", host.got, "--json")
-        second.wait_line(second.out, lambda line: "waiting for another process" in line)
-        gate.set()
-        self.assertEqual((first.wait(), second.wait()), (OK, EXISTS), second.error_text())
+        for fetch in (first, second):
+            self.assert_refused(fetch, (CORRUPT, "d/2.json is listed"))
 
     def test_all_objects_that_stay_wrong_are_named(self):
         for name in ("d/1.bin", "d/5.bin"):
@@ -849,7 +824,7 @@ class Missing(Live):
         for name in ("README.md", "d/1.bin"):
             self.put(name)
         self.s3.respond = lambda request: self.respond(request) if "list-type" in request.query else request.reply(404, NO_SUCH_KEY)
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (USAGE, "status 404"))
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (CORRUPT, "is listed, but not found"))
         self.assert_has(host.got, old)
 
 
@@ -886,8 +861,6 @@ class Producers(Live):
             with turn:
                 self.s3.respond, self.on_read = self.respond, {}
             for name in got:  # --delete keeps the file of an object that was deleted after the last listing
-                if name not in versions and "deletes nothing" in warnings:
-                    versions[name] = [None]
                 if None in versions.get(name, ()) and "changed after the listing" in warnings:
                     versions[name].append(got[name])
             got = {str(path.relative_to(host.got)): path.read_bytes() for path in files_in(host.got)}

@@ -245,13 +245,6 @@ class Reports(Cluster):
         assert_counts("--max-delete", PREFIX, "-o", host.got, "--update", "--delete", "--max-delete", "0")
         self.assertEqual(failures(), 4)
 
-    def test_verify_counts_the_files_that_only_the_agent_vouches_for(self):
-        self.s3.headers_of = lambda key: {"ETag": '"opaque"'} if key.endswith(("1.bin", "2.bin")) else {}
-        self.sync(host := self.member())
-        for flags, count in (((), 2), (("--no-agent",), 0)):
-            verdict = host.run("verify", PREFIX, host.got, "--json", *flags).json_lines()[-1]
-            self.assertEqual((verdict["matches"], verdict["unverified"]), (True, count))
-
 
 if __name__ == "__main__":
     unittest.main()

@@ -26,7 +26,6 @@ std::unique_ptr<FetchTurn> turn_for(const Job& job, const std::string& source_te
 struct AlreadyFetched {
   FoundManifest found;
   std::filesystem::path path;
-  std::vector<std::string> missing = {};  // listed objects that the other has left out
 };
 
 // Blocks while another process has the turn, and calls `on_wait` if it does. Returns

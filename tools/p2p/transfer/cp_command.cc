@@ -72,7 +72,7 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
   fetching.linger_seconds = 0;
-  // The hosts would delete their copies of missing objects, and a resumed stage keeps stale files.
+  // The hosts take the stage for the whole prefix.
   fetching.needs_all = true;
   // Only a closed link may need this host's agent, which has the cluster key.
   const auto link = parse_pasted_link(options.source.text);

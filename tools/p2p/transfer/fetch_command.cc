@@ -50,10 +50,8 @@ void print_at_once(const nlohmann::json& json) {
   (void)flush_answer();
 }
 
-void print_done(const engine::FetchProgress& done, const ContentId& content,
-                const std::vector<std::string>& missing) {
+void print_done(const engine::FetchProgress& done, const ContentId& content) {
   nlohmann::json json = agent::event_of("done", done);
-  if (!missing.empty()) json["not_found"] = missing;
   json["peers"] = done.peers_met;
   json["id"] = content.hex();
   print_at_once(json);
@@ -132,6 +130,9 @@ class FetchRun {
   FetchRun(const FetchOptions& options, const Job& job, FetchTurn* turn, Report report)
       : options_(options), job_(job), turn_(turn), report_(report) {}
 
+  // Valid after a successful run().
+  const ContentId& content() const { return content_; }
+
   Status run() {
     open();
     on_interrupt(loop_, [this] {
@@ -203,14 +204,10 @@ class FetchRun {
 
   void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
+    content_ = handle_->content();
     courtesy_ = done.courtesy;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
-    const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    // An update keeps the old file of a missing object, which a waiting fetch would accept.
-    if (turn_ != nullptr && options_.placement.updates && !missing.empty())
-      turn_->release();
-    else if (turn_ != nullptr)
-      turn_->hand_over(done.path, !missing.empty());
+    if (turn_ != nullptr) turn_->hand_over(done.path);
     if (report_ == Report::kNothing) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -222,7 +219,7 @@ class FetchRun {
       done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
-      print_done(done, handle_->content(), missing);
+      print_done(done, options_.pinned_as.value_or(content_));
     } else if (is_verbose()) {
       if (!job_.request.target)
         done.path = done.name + (options_.store_only ? " into the agent's store" : "");
@@ -230,8 +227,7 @@ class FetchRun {
           has_agent() && done.bytes_total > 0 && done.bytes_fetched + done.bytes_origin == 0;
       if (was_cached && job_.is_blob && !options_.source.sha256.empty())
         tell("found the file in the agent's store by its checksum; the URL was not downloaded");
-      tell(job_.agent && job_.agent->is_remote() ? granted_text(done)
-                                                 : done_text(done, missing.empty()));
+      tell(job_.agent && job_.agent->is_remote() ? granted_text(done) : done_text(done));
       if (done.sha256 && options_.source.sha256.empty())
         tell(absl::StrCat("SHA-256 of the download: ", done.sha256->hex(),
                           " (pass it as --sha256 to verify future downloads)"));
@@ -283,6 +279,7 @@ class FetchRun {
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
   bool is_complete_ = false, is_interrupted_ = false;
+  ContentId content_;
   Status outcome_;
 };
 
@@ -364,13 +361,19 @@ Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetc
   done.bytes_verified = done.bytes_reused = done.bytes_total = manifest.layout().total_bytes;
   done.path = other.path;
   done.updated = UpdateCounts();
-  for (const std::string& path : other.missing)
-    net::log_warn(path, " is listed, but the other process has not found it");
   if (options.json)
-    print_done(done, other.found.content, other.missing);
+    print_done(done, other.found.content);
   else if (net::logs(net::LogLevel::kInfo))
     tell(other.path.string() + " was fetched by the other process");
   return kOk;
+}
+
+// For a job whose target is then written without the agent.
+Result<ContentId> pin_in_store(const FetchOptions& options, Job job) {
+  job.request.target.reset();
+  FetchRun run(options, job, nullptr, Report::kNothing);
+  P2P_TRY(run.run());
+  return run.content();
 }
 
 Result<engine::Request> fetch_request(const FetchOptions& options) {
@@ -445,7 +448,10 @@ Result<int> fetch(const FetchOptions& options) {
   if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
     link->known_manifest = kept_manifest(link->content);
   FetchOptions own = options;
-  if (options.placement.rehashes) rehash_against_origin(job, own);
+  if (options.placement.rehashes && needs_origin(job, options)) {
+    if (job.request.pin && !options.dry_run) P2P_SET(own.pinned_as, pin_in_store(options, job));
+    use_only_origin(job, own);
+  }
   return run_fetch(own, job, turn.get());
 }
 

@@ -26,6 +26,8 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
   bool needs_all = false;  // see UrlCopy::require_all()
+  std::optional<ContentId> pinned_as =
+      std::nullopt;  // the id to report, if another job has pinned it
   std::function<void(const Manifest&)> on_open = nullptr;
 };
 

@@ -107,11 +107,11 @@ std::string update_text(const UpdateCounts& counts) {
   return absl::StrJoin(changes, ", ");
 }
 
-std::string done_text(const engine::FetchProgress& progress, bool is_whole) {
+std::string done_text(const engine::FetchProgress& progress) {
   const std::uint64_t came = progress.bytes_fetched + progress.bytes_origin;
   if (progress.updated == UpdateCounts())
     return absl::StrCat(
-        progress.path.string(), is_whole ? " is up to date" : " is unchanged, and incomplete",
+        progress.path.string(), " is up to date",
         progress.bytes_origin == 0 ? "" : "; downloaded " + format_bytes(came) + " to compare");
   if (progress.updated)
     return absl::StrCat("updated ", progress.path.string(), " in ",

@@ -34,6 +34,6 @@ std::string wait_text(const engine::FetchWait& wait, const std::string& share, s
 std::string part_text(std::size_t entries, std::size_t of, std::uint64_t bytes);
 // "2 added, 1 deleted".
 std::string update_text(const UpdateCounts& counts);
-std::string done_text(const engine::FetchProgress& progress, bool is_whole = true);
+std::string done_text(const engine::FetchProgress& progress);
 
 }  // namespace p2p::cli

@@ -11,7 +11,6 @@
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
-#include "engine/sync/checksum_comparison.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
 #include "storage/download/part_record.h"
@@ -75,11 +74,11 @@ void print_bad_chunks(const ChunkRanges& ranges) {
 
 int print_verdict_json(const std::string& path, const std::vector<std::string>& differences,
                        const ChunkRanges& bad,
-                       std::optional<std::size_t> unverified = std::nullopt) {
+                       const nlohmann::json& more = nlohmann::json::object()) {
   const bool matches = differences.empty() && bad.empty();
   nlohmann::json verdict = {
       {"path", path}, {"matches", matches}, {"differences", differences}, {"bad_chunks", bad}};
-  if (unverified) verdict["unverified"] = *unverified;
+  verdict.update(more);
   if (!matches) verdict["cause"] = json_cause(kCorrupt);
   print_json(verdict);
   return matches ? kOk : kCorrupt;
@@ -223,7 +222,7 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
   job.request.part.except = tree.excludes;
   job.request.target = {.output = path,
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
-  const bool is_origin = rehash_against_origin(job, options);
+  if (needs_origin(job, options)) use_only_origin(job, options);
   track_objects(job.request);
   P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options)));
   std::vector<std::string> differences;
@@ -233,14 +232,10 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                              : line.change == Change::kDelete ? "extra: "
                                                               : "different: ") +
                             net::terminal_text(line.path));
-  if (options.json)
-    return print_verdict_json(
-        options.path(), differences, {},
-        is_origin ? 0 : count_unverifiable(*job.request.url(), job.request.part, *plan));
+  if (options.json) return print_verdict_json(options.path(), differences, {}, {{"unverified", 0}});
   return tell_verdict(options, differences, {},
                       absl::StrCat(tree.excludes.empty() ? "all" : "the selected", " files of ",
-                                   origin::without_sas(options.subject),
-                                   is_origin ? "" : ", as the agent has downloaded them"));
+                                   origin::without_sas(options.subject)));
 }
 
 Result<int> verify_in_store(const VerifyOptions& options) {
@@ -258,11 +253,11 @@ Result<int> verify_in_store(const VerifyOptions& options) {
              image ? image->verify(options.timeout_seconds)
                    : client::verify_stored(*agent, content, options.timeout_seconds));
 
-  nlohmann::json json = {
-      {"name", done.name}, {"bytes", done.bytes}, {"matches", true}, {"repaired", done.repaired}};
-  if (image && !image->missing().empty()) json["missing"] = image->missing();
   if (options.json)
-    print_json(json);
+    print_json({{"name", done.name},
+                {"bytes", done.bytes},
+                {"matches", true},
+                {"repaired", done.repaired}});
   else
     print("the agent's copy of ", net::terminal_text(done.name),
           done.repaired ? " was corrupt, and is repaired: " : " matches: ",
