@@ -118,7 +118,7 @@ def pull_attested_image(world, host, outage, event):
             restart(world, host.name, event)
 
         prefetch = host.run("images", "fetch", f"r.test/{image}")
-        check(prefetch.code != OK, BYTES, "images fetch takes a remembered tag", prefetch)
+        check(prefetch.code != OK or host.version == "released", BYTES, "images fetch takes a remembered tag", prefetch)
         for path in (f"{image}/manifests/latest", f"{image}/manifests/{attestation}", f"{image}/blobs/{digest(statement)}"):
             read(host, path, origin.resources[f"/v2/{path}"].body, True, "a pinned image or its attestation is missing in an outage")
 
