@@ -15,6 +15,7 @@
 #include "storage/download/partial_folder.h"
 #include "storage/files/file_evidence.h"
 #include "storage/files/folders.h"
+#include "storage/files/groups.h"
 
 namespace p2p::copy {
 namespace {
@@ -83,6 +84,16 @@ bool holds_mounted_home(const Seeding& target, const Seeding& home) {
   return is_it(target.path) || !find_backing(home.backing, target.path, is_it).empty();
 }
 
+void describe_groups(const Manifest& content, Seeding& source) {
+  source.groups = group_names(content);
+  for (const auto* list : {&content.archive->folders, &content.archive->entries})
+    for (const Metadata& each : *list) {
+      const std::uint32_t exclusive = each.mode & ~with_group_as_others(each.mode);
+      if (exclusive != 0) source.favored_groups.insert(each.gid);
+      if ((exclusive & S_IRGRP) != 0) source.project_groups.insert(*source.groups.find(each.gid));
+    }
+}
+
 }  // namespace
 
 std::string own_home() {
@@ -122,7 +133,7 @@ Seeding describe_source(const fs::path& path, const std::string& name, const Man
   if (source.is_folder && content.archive)
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
   source.has_cuts = content.cuts.has_value();
-  source.project_groups = groups_of_projects(content);
+  if (content.archive) describe_groups(content, source);
   source.home = own_home();
   return locate(path, std::move(source));
 }

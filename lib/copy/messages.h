@@ -13,6 +13,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -20,7 +21,7 @@
 #include "base/json.h"
 #include "copy/frames.h"
 #include "copy/rsync_patterns.h"
-#include "storage/files/project_groups.h"
+#include "storage/files/access_policy.h"
 
 namespace p2p::copy {
 
@@ -102,14 +103,16 @@ struct Seeding {
   Round round = {};
   bool has_cuts = false;  // only a coordinator of 0.8.0 reads it
   std::uint32_t group = 0;
-  GroupNames project_groups = {};
-  std::size_t unreadable = 0;  // the number of paths that it has skipped
+  GroupNames groups = {};                       // all of its groups; 0.8.0 sends none
+  GroupNames project_groups = {};               // those that may read a file which others may not
+  std::set<std::uint32_t> favored_groups = {};  // those that have any access which others lack
+  std::size_t unreadable = 0;                   // the number of paths that it has skipped
   std::vector<std::string> matched_excludes = {};
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
     P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups, unreadable);
-    P2P_KEYS(kOptional, matched_excludes);
+    P2P_KEYS(kOptional, matched_excludes, groups, favored_groups);
   }
 };
 

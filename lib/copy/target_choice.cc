@@ -16,6 +16,7 @@
 #include "storage/download/place.h"
 #include "storage/files/file_evidence.h"
 #include "storage/files/folders.h"
+#include "storage/files/groups.h"
 
 namespace p2p::copy {
 namespace {
@@ -122,19 +123,55 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.longer_copies = find_longer_copies(source.round.half_saved, place);
   facts.longer_text = find_longer_copies(source.round.open_text, place);
   facts.may_overlap_in_container = may_overlap_in_container(job, facts, home);
-  if (!facts.is_under_sudo && !job.same_owner)
-    facts.project_groups = match_own_groups(source.project_groups);
+  facts.groups = match_own_groups(named_groups(source));
   facts.level = find_level(job, facts.path);
   return facts;
 }
 
 // A swap would replace the folder's mode, and cannot move a read-only folder.
 bool must_keep_top_folder(const std::filesystem::path& folder, const Manifest& manifest) {
-  if (!manifest.archive || manifest.root != Manifest::Root::kFolder) return false;
-
   struct stat top = {};
   if (lstat(folder.c_str(), &top) != 0 || !S_ISDIR(top.st_mode)) return false;
-  return (top.st_mode & 07777) != manifest.archive->folders[0].mode || (top.st_mode & S_IWUSR) == 0;
+  if ((top.st_mode & S_IWUSR) == 0) return true;
+  if (manifest.archive) return (top.st_mode & 07777) != manifest.archive->folders[0].mode;
+
+  const auto file = metadata_of_new_file(open_folder(folder.parent_path() / ".").get());
+  const mode_t new_mode = file ? file->mode | (file->mode & 0444) >> 2 : ACCESSPERMS;
+  return (new_mode & ~top.st_mode) != 0;
+}
+
+// Whether a swap would give all entries the primary group, which the existing ones have, with the
+// source's modes.
+bool suits_primary_group(const UpdatePlan& plan) {
+  const auto& archive = plan.manifest().archive;
+  if (!archive || plan.placement().restore == Restore::kAll) return true;
+
+  const OwnGroups groups = match_own_groups(plan.placement().source_groups);
+  const auto suits = [&, primary = getegid()](const Metadata& each) {
+    const auto own = groups.find(each.gid);
+    return own == groups.end() ? with_group_as_others(each.mode) == each.mode
+                               : own->second == primary;
+  };
+  return std::ranges::all_of(archive->folders, suits) &&
+         std::ranges::all_of(archive->entries, suits);
+}
+
+Status open_new_top(const Fd& top, const Seeding& source, const engine::Target& target) {
+  const fs::path& place = *target.output;
+  const Placement& how = target.placement;
+  const RestoreJob job{.restore = how.restore, .groups = match_own_groups(how.source_groups)};
+  // It has inherited what its parent decides.
+  P2P_ASSIGN(const Heritage heritage, heritage_of(top.get(), how.access, place));
+  P2P_ASSIGN(const bool keeps_bits,
+             give_group(top.get(), "", {.mode = source.plain_mode, .gid = source.group}, heritage,
+                        job, place));
+
+  // The source's bits must not apply to the primary group until the update sets the owner.
+  if (how.restore == Restore::kAll && fchown(top.get(), uid_t(-1), source.group) != 0)
+    return system_error("set the group of", place, errno);
+  const mode_t mode = keeps_bits ? source.plain_mode : with_group_as_others(source.plain_mode);
+  fchmod(top.get(), mode | (heritage.group ? S_ISGID : 0));
+  return {};
 }
 
 }  // namespace
@@ -174,10 +211,7 @@ Status prepare_round(const FetchJob& job, const engine::Target& target) {
     // If this fails, as across file systems, the data is downloaded again.
     if (lock && rename(earlier.c_str(), (place / update_partial()).c_str()) == 0) lock = Fd();
     const Fd top(is_new ? open(place.c_str(), O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1);
-    const Metadata source{.mode = job.source.plain_mode, .gid = job.source.group};
-    if (top) P2P_TRY(keep_project_group(top.get(), source, target.placement.project_groups, place));
-    if (struct stat made{}; top && fstat(top.get(), &made) == 0)
-      fchmod(top.get(), job.source.plain_mode | (made.st_mode & S_ISGID));
+    if (top) P2P_TRY(open_new_top(top, job.source, target));
   }
   return lock ? remove_tree(earlier) : Status();
 }
@@ -191,12 +225,13 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   if (plan != nullptr && !replaces_link && (changes_group || plan->has_own_permissions()))
     return target;
   if (plan != nullptr && must_keep_top_folder(*target.output, plan->manifest())) return target;
+  if (plan != nullptr && !replaces_link && !suits_primary_group(*plan)) return target;
 
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;
   const bool is_new_copy = plan == nullptr || replaces_link;
   target.placement.access = is_new_copy ? choice.target.placement.access : kMirrorSource;
-  if (is_new_copy) target.placement.project_groups = choice.target.placement.project_groups;
+  target.placement.source_groups = choice.target.placement.source_groups;
   return target;
 }
 

@@ -61,11 +61,11 @@ Result<std::string> check_place(const FetchJob& job, const TargetFacts& facts) {
 
   if (!level.empty()) return level;
   if (!closing.empty() && may_replace(job)) return closing;
-  const bool gets_own_groups = !fs::exists(facts.found) && !facts.is_under_sudo && !job.same_owner;
+  const bool gets_own_groups = !fs::exists(facts.found) && !job.same_owner;
   for (const auto& [id, name] : job.source.project_groups)
-    if (gets_own_groups && !facts.project_groups.contains(id))
+    if (gets_own_groups && !facts.groups.contains(id))
       return absl::StrCat("you are not in the group ", name.empty() ? absl::StrCat(id) : name,
-                          " here, so check who may enter ", facts.place.string());
+                          " here, so its members may be unable to read ", facts.place.string());
   if (facts.place.is_relative() && !job.host.empty() && !facts.starts_at_home)
     return "writing " + facts.location.path + ", since the shell does not start in the home folder";
   return std::string();
@@ -85,6 +85,7 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.spared_extensions = round.spared_extensions;
   placement.records_hashes = true;
   placement.round = round.number;
+  placement.source_groups = named_groups(job.source);
   for (const std::string& pattern : job.excludes)
     placement.excludes.push_back(
         {pattern,
@@ -124,9 +125,9 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   const Seeding& source = job.source;
   TargetChoice choice{.target = {.output = facts.place}, .link = link_of(job, facts)};
   Placement& placement = choice.target.placement;
+  choice.is_real_folder = fs::is_directory(facts.found);
   P2P_SET(choice.warning, check_place(job, facts));
   P2P_SET(placement, placement_for(job));
-  placement.project_groups = facts.project_groups;
 
   const bool is_unnamed_link = choice.link == TargetChoice::Link::kUnnamed;
   const bool stops_at_link = source.is_folder ? is_unnamed_link : fs::is_symlink(facts.found);

@@ -23,7 +23,7 @@ struct TargetFacts {
   bool may_overlap_in_container = false;
   FileSizes longer_copies = {}, longer_text = {};
   LevelVerdict level = LevelVerdict::kProceed;
-  ProjectGroups project_groups = {};
+  OwnGroups groups = {};
 };
 
 struct TargetChoice {
@@ -49,6 +49,7 @@ struct TargetChoice {
   Action action = Action::kWrite;
   Link link = Link::kNone;
   Identity identity = Identity::kOther;
+  bool is_real_folder = false;  // a folder is at the copy's path, and no symlink to one
   std::string warning = {};
   // If set, only a Marker in this folder can tell whether a write would reach the source.
   std::filesystem::path to_mark = {};
@@ -56,6 +57,11 @@ struct TargetChoice {
   FileSizes longer_copies = {};  // of the files in Round::half_saved, which the job would replace
   std::vector<std::string> shortened = {};  // the paths of such copies for Round::open_text
 };
+
+// A source of 0.8.0 names only the groups of its setgid folders.
+inline const GroupNames& named_groups(const Seeding& source) {
+  return source.groups.empty() ? source.project_groups : source.groups;
+}
 
 // Errors: the target is one level off, of the wrong kind, or would be closed to its other users.
 Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts);

@@ -30,6 +30,7 @@
 #include "mount/tree.h"
 #include "mount/waiting_thread.h"
 #include "os/rooted.h"
+#include "storage/files/access_policy.h"
 
 namespace p2p::mount {
 namespace {
@@ -444,6 +445,7 @@ Metadata Impl::metadata_of(const Item& item) const {
   }
   Metadata shown = restorable(*item.metadata, is_folder, options.restore);
   if (!shows_owners()) {
+    if (shown.gid != group) shown.mode = with_group_as_others(shown.mode);
     shown.uid = user;
     shown.gid = group;
   }

@@ -207,6 +207,7 @@ Status ReleaseRepair::place_all(Restore restore) {
   }
 
   RestoreJob job{.restore = restore, .file_system = FileSystem::at(root_)};
+  job.groups = match_own_groups({});
   TargetFolders folders(absent, root_fd_.get(), root_, job);
   P2P_TRY(folders.prepare(false));
   FolderCursor parents(root_fd_.get());
@@ -252,6 +253,11 @@ Status ReleaseRepair::place(const ReleaseFile& file, int parent, RestoreJob job)
   const auto& archive = manifest()->archive;
   P2P_TRY(archive ? restore_metadata(staged.fd.get(), archive->entries[file.entry], job, shown)
                   : finish_mode(staged, entry, job, shown));
+  if (archive) {
+    P2P_ASSIGN(const Heritage heritage, heritage_of(parent, job.policy, shown.parent_path()));
+    P2P_TRY(give_group_and_limit(staging_fd_.get(), std::to_string(file.entry),
+                                 archive->entries[file.entry], heritage, job, shown));
+  }
 
   if (rename_without_replacing(staging_fd_.get(), std::to_string(file.entry).c_str(), parent,
                                name_part(entry.path).c_str()) != 0)

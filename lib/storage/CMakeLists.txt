@@ -22,12 +22,12 @@ add_library(p2p_storage STATIC
   files/file_mover.cc
   files/file_set.cc
   files/folders.cc
+  files/groups.cc
   files/hard_links.cc
   files/holes.cc
   files/metadata.cc
   files/open_files.cc
   files/placeholders.cc
-  files/project_groups.cc
   files/sync_set.cc
   records/file_index.cc
   records/hash_cache.cc

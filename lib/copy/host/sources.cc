@@ -16,13 +16,12 @@
 namespace p2p::copy {
 namespace {
 
-bool copy_gets_other_readers(const Archive& archive) {
-  const auto changes_readers = [own = getegid()](const Metadata& each) {
-    return (each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP) ||
-           (each.mode & ~restorable(each, true, Restore::kUnprivileged).mode & 044) != 0;
+bool has_restricting_acl(const Archive& archive) {
+  const auto loses_readers = [](const Metadata& each) {
+    return (each.mode & ~restorable(each, true, Restore::kUnprivileged).mode & 044) != 0;
   };
-  return std::ranges::any_of(archive.entries, changes_readers) ||
-         std::ranges::any_of(archive.folders, changes_readers);
+  return std::ranges::any_of(archive.entries, loses_readers) ||
+         std::ranges::any_of(archive.folders, loses_readers);
 }
 
 Status check_scanned(const SeedJob& job, const std::string& own_name, const Scan& scan) {
@@ -34,11 +33,10 @@ Status check_scanned(const SeedJob& job, const std::string& own_name, const Scan
   if (!warning.empty()) net::log_warn(warning);
   if (content.root == Manifest::Root::kFile && job.excludes_from_files > 0)
     net::log_warn("--exclude-from has no effect on a single file");
-  if (content.archive && !job.same_owner && copy_gets_other_readers(*content.archive))
-    net::log_warn(job.path,
-                  " has files that only their group may read, or that an ACL restricts. Without "
-                  "--same-owner, new copies get your group, except in a setgid folder that is "
-                  "closed to others, and stricter modes replace the ACL");
+  if (content.archive && !job.same_owner && has_restricting_acl(*content.archive))
+    net::log_warn(
+        job.path,
+        " has files that an ACL restricts. Without --same-owner, stricter modes replace the ACL");
   return {};
 }
 

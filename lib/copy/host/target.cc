@@ -154,7 +154,9 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
     // The source itself differs from its scan as soon as a job writes to it.
     const bool may_be_source = plan != nullptr && choice.identity != Identity::kOther;
     const auto fail = [this, why = *difference] { on_failed(why); };
-    if (!overwrites) return may_be_source ? ask_if_source(choice, fail) : fail();
+    // Without a plan, a swap would take the place of the top folder, whatever its mode.
+    if (!overwrites || (plan == nullptr && choice.is_real_folder))
+      return may_be_source ? ask_if_source(choice, fail) : fail();
   }
   // Only warnings reach the user.
   if (plan != nullptr && job_.lists && !plan->why_rehashed().empty())

@@ -42,8 +42,8 @@ struct Placement {
   std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
   std::vector<std::string> spared_extensions = {};  // see spare_extensions()
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
-  bool records_hashes = false;  // also a new target gets a record, for its first update
-  ProjectGroups project_groups = {};
+  bool records_hashes = false;    // also a new target gets a record, for its first update
+  GroupNames source_groups = {};  // the others are matched by number
   std::vector<SourceExclude> excludes = {};
   unsigned round = 0;  // a later round of `cp` has only the files that have changed meanwhile
 };

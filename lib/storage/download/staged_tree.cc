@@ -65,6 +65,23 @@ Status StagedTree::restore_all(const std::function<bool(std::size_t)>& selects) 
   return restored;
 }
 
+Status StagedTree::give_groups(const std::function<bool(std::size_t)>& selects,
+                               const Heritage& heritage) const {
+  return in_batches(manifest_.entries.size(), [&](std::size_t first, std::size_t end) -> Status {
+    FolderCursor cursor(root_);
+    for (std::size_t i = first; i < end; ++i) {
+      const bool is_followed = !manifest_.entries[i].is_file() && job_.file_system.follows_symlinks;
+      if (!selects(i) || is_followed) continue;
+      const std::string path = path_of(i);
+      const int folder = cursor.open(folder_part(path));
+      if (folder < 0) return open_error(shown_ / path, errno);
+      P2P_TRY(give_group_and_limit(folder, name_part(path), manifest_.archive->entries[i], heritage,
+                                   job_, shown_ / path));
+    }
+    return {};
+  });
+}
+
 Status StagedTree::link(std::size_t entry, int from, const std::string& path) {
   const std::string own = path_of(entry), name = name_part(own);
   P2P_TRY(make_folders_beneath(root_, own, false, shown_));

@@ -9,6 +9,7 @@
 
 #include "content/manifest.h"
 #include "storage/files/folders.h"
+#include "storage/files/groups.h"
 #include "storage/files/hard_links.h"
 #include "storage/files/metadata.h"
 
@@ -30,6 +31,9 @@ class StagedTree {
 
   // Gives the selected entries their metadata. They must be staged files or symlinks.
   Status restore_all(const std::function<bool(std::size_t entry)>& selects);
+  // After that, for entries that are new at the target.
+  Status give_groups(const std::function<bool(std::size_t)>& selects,
+                     const Heritage& heritage) const;
   // Makes the entry another name of `path` beneath `from`.
   Status link(std::size_t entry, int from, const std::string& path);
   // Makes the files that an interrupted commit has restored writable again, and removes its links.

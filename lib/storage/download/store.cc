@@ -9,6 +9,7 @@
 #include "os/mounts.h"
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
+#include "storage/files/groups.h"
 #include "storage/records/url_copy.h"
 #include "storage/update/update.h"
 
@@ -78,7 +79,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   StoreJob& job = impl->job;
   job.restore_job.restore = options.placement.restore;
   job.restore_job.policy = options.placement.access;
-  job.restore_job.project_groups = options.placement.project_groups;
+  if (job.restores()) job.restore_job.groups = match_own_groups(options.placement.source_groups);
   P2P_TRY(check_owners(job));
   if (const auto& copy = options.placement.url_copy)
     P2P_TRY(copy->check_not_overtaken(options.overwrite));

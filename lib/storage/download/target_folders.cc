@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "content/path_rules.h"
-#include "storage/files/project_groups.h"
+#include "storage/update/permissions.h"
 
 namespace p2p {
 
@@ -32,6 +32,8 @@ std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vecto
     if (entry.kind == Entry::Kind::kEmptyFolder)
       folders.push_back({entry.path, archive != nullptr ? &archive->entries[i] : nullptr});
   }
+  for (ContentFolder& folder : folders)
+    folder.is_setgid = folder.metadata != nullptr && (folder.metadata->mode & S_ISGID) != 0;
   return folders;
 }
 
@@ -41,7 +43,10 @@ bool is_left_to_its_owner(std::string_view path, const struct stat& status) {
 
 TargetFolders::TargetFolders(std::vector<ContentFolder> folders, int root,
                              std::filesystem::path shown, RestoreJob& job)
-    : folders_(std::move(folders)), shown_(std::move(shown)), job_(job), cursor_(root) {}
+    : folders_(std::move(folders)), shown_(std::move(shown)), job_(job), cursor_(root) {
+  for (const ContentFolder& folder : folders_)
+    if (folder.is_setgid) setgid_at_source_.insert(folder.path);
+}
 
 Result<int> TargetFolders::open(std::string_view folder) {
   const int fd = cursor_.open(folder);
@@ -58,6 +63,32 @@ Result<int> TargetFolders::open_for_change(std::string_view folder) {
   return fd;
 }
 
+Result<Heritage> TargetFolders::heritage(std::string_view folder) {
+  P2P_ASSIGN(const int fd, open(folder));
+  P2P_ASSIGN(Heritage inherited, heritage_of(fd, job_.policy, shown_ / folder));
+  // The copy of a setgid folder may have lost its group. Nobody has chosen the primary one then.
+  if (inherited.group == getegid() && setgid_at_source_.contains(folder)) inherited.group.reset();
+  return inherited;
+}
+
+Status TargetFolders::give_groups(const Heritage& inherited) {
+  for (const ContentFolder& folder : folders_) {
+    const std::filesystem::path shown = shown_ / folder.path;
+    P2P_ASSIGN(const int fd, open(folder.path));
+    P2P_ASSIGN(const bool keeps_bits, give_group(fd, "", *folder.metadata, inherited, job_, shown));
+
+    // finish() lets a foreign group keep the access that it has.
+    const mode_t full = folder.metadata->mode, limited = with_group_as_others(full);
+    if (full == limited) continue;
+    struct stat status {};
+    if (fstat(fd, &status) != 0) return system_error("stat", shown, errno);
+    const mode_t bits = (keeps_bits ? full : limited) & S_IRWXG;
+    if (fchmod(fd, (status.st_mode & 07707) | bits) != 0)
+      return system_error("set the mode of", shown, errno);
+  }
+  return {};
+}
+
 Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   P2P_ASSIGN(const int parent, open_for_change(folder_part(folder.path)));
   const std::string name = name_part(folder.path);
@@ -66,11 +97,15 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   if (mkdirat(parent, name.c_str(), folder.metadata != nullptr ? 0700 : 0777) != 0)
     return system_error("create the folder", shown_ / folder.path, errno);
   if (folder.metadata == nullptr) return {};
+  P2P_ASSIGN(const Heritage inherited, heritage(folder_part(folder.path)));
   P2P_ASSIGN(const int fd, open(folder.path));
   if (!job_.policy.inherits) remove_acls(fd);
-  P2P_TRY(keep_project_group(fd, *folder.metadata, job_.project_groups, shown_ / folder.path));
+  Metadata wanted = *folder.metadata;
+  P2P_ASSIGN(const bool keeps_bits,
+             give_group(fd, "", wanted, inherited, job_, shown_ / folder.path));
+  if (!keeps_bits) wanted.mode = with_group_as_others(wanted.mode);
   job_.keeps_access = true;
-  return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
+  return restore_metadata(fd, wanted, job_, shown_ / folder.path);
 }
 
 Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
@@ -128,8 +163,13 @@ Status TargetFolders::finish(bool keeps_access) {
     if (!fd) return fd.error();
     struct stat status {};
     if (fstat(*fd, &status) == 0 && is_left_to_its_owner(folder->path, status)) continue;
-    P2P_TRY(unless_foreign(restore_metadata(*fd, *folder->metadata, job_, shown_ / folder->path),
-                           status, folder->metadata->mode, job_));
+    Metadata wanted = *folder->metadata;
+    if (job_.restore == Restore::kUnprivileged)
+      wanted.mode = mode_for_group(
+          wanted, {ExistingEntry::Kind::kFolder, {status.st_mode, status.st_uid, status.st_gid}},
+          {job_.policy, job_.restore, getegid(), job_.groups});
+    P2P_TRY(unless_foreign(restore_metadata(*fd, wanted, job_, shown_ / folder->path), status,
+                           wanted.mode, job_));
   }
   return {};
 }

@@ -4,12 +4,14 @@
 
 #include <filesystem>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "content/manifest.h"
 #include "storage/files/folders.h"
+#include "storage/files/groups.h"
 #include "storage/files/metadata.h"
 
 namespace p2p {
@@ -20,6 +22,7 @@ inline constexpr std::string_view kLostAndFound = "lost+found";
 struct ContentFolder {
   std::string_view path;               // "" for the root; points into the manifest
   const Metadata* metadata = nullptr;  // null if none is restored
+  bool is_setgid = false;              // at the source
 };
 
 // The chosen empty folders, and the folders above chosen entries. Parents come first.
@@ -41,6 +44,10 @@ class TargetFolders {
   Status prepare(bool replaces);
   // A descriptor that is valid until the next call. A read-only folder is writable until finish().
   Result<int> open_for_change(std::string_view folder);
+  // What the folder decides for its new entries.
+  Result<Heritage> heritage(std::string_view folder);
+  // For a staged tree, before finish(): gives each folder its group, as a new one.
+  Status give_groups(const Heritage& inherited);
   // Gives each folder its metadata. With `keeps_access`, its owner can still move and change it.
   Status finish(bool keeps_access);
 
@@ -53,6 +60,7 @@ class TargetFolders {
   std::filesystem::path shown_;
   RestoreJob& job_;
   FolderCursor cursor_;
+  std::set<std::string_view> setgid_at_source_;
   std::map<std::string, mode_t, std::greater<>> read_only_modes_;  // children first
 };
 

@@ -7,7 +7,7 @@
 #include <set>
 
 #include "os/mounts.h"
-#include "storage/files/project_groups.h"
+#include "storage/files/groups.h"
 #include "storage/files/sync_set.h"
 #include "storage/update/surplus.h"
 
@@ -113,19 +113,23 @@ Status TreePlacer::restore(Staging& staging) {
 
   const std::vector<bool> entries = chosen_entries();
   const std::vector<std::size_t> first_names = first_chosen_names(*job_.manifest, entries);
-  P2P_TRY(staged.restore_all([&](std::size_t i) {
+  const auto is_first_name = [&](std::size_t i) {
     return entries[i] && first_names[i] == i &&
            job_.manifest->entries[i].kind != Entry::Kind::kEmptyFolder;
-  }));
+  };
+  P2P_TRY(staged.restore_all(is_first_name));
   for (std::size_t i = 0; i < entries.size(); ++i)
     if (entries[i] && first_names[i] != i)
       P2P_TRY(staged.link(i, staged.root(), staged.path_of(first_names[i])));
-  P2P_TRY(keep_project_groups(staged.root(), *job_.manifest, entries,
-                              job_.restore_job.project_groups, job_.target));
+
+  P2P_ASSIGN(const Heritage heritage,
+             heritage_of(parent_.get(), job_.restore_job.policy, shown_parent_));
+  P2P_TRY(staged.give_groups(is_first_name, heritage));
+  TargetFolders folders(chosen_folders(), staged.root(), staging.partial().data_path(),
+                        job_.restore_job);
+  P2P_TRY(folders.give_groups(heritage));
   // Moving a folder needs write permission for it.
-  return TargetFolders(chosen_folders(), staged.root(), staging.partial().data_path(),
-                       job_.restore_job)
-      .finish(true);
+  return folders.finish(true);
 }
 
 Status TreePlacer::finish(Staging& staging) {

@@ -3,11 +3,19 @@
 
 #include <cstdint>
 #include <map>
+#include <string>
 
 namespace p2p {
 
-// This host's groups, by the source's; see storage/files/project_groups.h.
-using ProjectGroups = std::map<std::uint32_t, std::uint32_t>;
+// By the ids on the source's host. A name is empty if the group has none.
+using GroupNames = std::map<std::uint32_t, std::string>;
+// The groups of this user, by the source's ids; see storage/files/groups.h.
+using OwnGroups = std::map<std::uint32_t, std::uint32_t>;
+
+// The mode without the access that only its group has.
+constexpr std::uint32_t with_group_as_others(std::uint32_t mode) {
+  return mode & (~070U | (mode & 07U) << 3);
+}
 
 struct AccessPolicy {
   // An existing top folder keeps its ACL and its special bits, and never becomes more open.

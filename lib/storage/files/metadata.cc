@@ -248,8 +248,7 @@ Status copy_permissions(const Metadata& model, const Entry& entry, const Opened&
       has_acl = false;
   }
   mode_t mode = has_acl ? model.mode : restorable(model, false, Restore::kUnprivileged).mode;
-  // Another group gets no more than all users.
-  if (!has_group) mode &= ~mode_t{S_IRWXG} | (mode & S_IRWXO) << 3;
+  if (!has_group) mode = with_group_as_others(mode);
   if (fchmod(fd, finished_mode(entry, mode)) == 0) return {};
   // Some file systems, such as FAT, have one mode for all files.
   return is_refused_by_file_system(errno) ? Status()

@@ -45,7 +45,7 @@ struct RestoreJob {
   bool keeps_access = false;
   FileSystem file_system = {};
   bool lacks_acls = false, lacks_ownership = false;
-  ProjectGroups project_groups = {};
+  OwnGroups groups = {};
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);

@@ -73,8 +73,12 @@ class Comparison {
     if (want.is_file()) compare_hard_links(want_index, have_index);
   }
 
-  void compare_metadata(std::string_view path, const Metadata& want, const Metadata& have,
+  void compare_metadata(std::string_view path, Metadata want, const Metadata& have,
                         bool is_folder) {
+    // See storage/files/groups.h.
+    const bool has_lost_group = restore_ == Restore::kUnprivileged && have.gid != want.gid;
+    if (has_lost_group && with_group_as_others(have.mode) == have.mode)
+      want.mode = with_group_as_others(want.mode);
     const std::string wrong = metadata_difference(want, have, is_folder, restore_, file_system_);
     if (!wrong.empty()) add(path, "differs in " + wrong);
   }

@@ -11,7 +11,18 @@ namespace {
 
 bool is_system_xattr(const Xattr& xattr) { return !xattr.name.starts_with("user."); }
 
-Permissions for_kept_top(Metadata wanted, const Metadata& existing, Restore restore) {
+// A new entry falls back to the primary group, so equal numbers prove nothing for that one.
+bool is_source_group(std::uint32_t group, std::uint32_t source, const PermissionRules& rules) {
+  const auto own = rules.groups.find(source);
+  if (own != rules.groups.end() && own->second == group) return true;
+  return group == source && group != rules.own_group;
+}
+
+Permissions for_kept_top(Metadata wanted, const Metadata& existing, const PermissionRules& rules) {
+  const Restore restore = rules.restore;
+  const bool has_lost_group = restore == Restore::kUnprivileged &&
+                              existing.gid == rules.own_group &&
+                              !is_source_group(existing.gid, wanted.gid, rules);
   const mode_t granted = restorable(wanted, true, Restore::kUnprivileged).mode;
   const auto limit_to_source = [&](mode_t bits) { wanted.mode &= granted | ~bits; };
 
@@ -33,7 +44,8 @@ Permissions for_kept_top(Metadata wanted, const Metadata& existing, Restore rest
     std::ranges::copy_if(existing.xattrs, std::back_inserter(wanted.xattrs), is_system_xattr);
   std::ranges::sort(wanted.xattrs);
 
-  const bool is_more_closed = (granted & ~wanted.mode & ACCESSPERMS) != 0;
+  const mode_t expected = has_lost_group ? with_group_as_others(granted) : granted;
+  const bool is_more_closed = (expected & ~wanted.mode & ACCESSPERMS) != 0;
   return {std::move(wanted), is_more_closed ? Withheld::kClosedTop : Withheld::kNothing};
 }
 
@@ -47,21 +59,27 @@ mode_t limit_for_foreign_group(mode_t source, const ExistingEntry& existing) {
 
 }  // namespace
 
+std::uint32_t mode_for_group(const Metadata& source, const ExistingEntry& existing,
+                             const PermissionRules& rules) {
+  // The group bits would become the mask of an ACL.
+  const bool is_meant =
+      !existing.has_acl && is_source_group(existing.metadata.gid, source.gid, rules);
+  return is_meant ? source.mode : limit_for_foreign_group(source.mode, existing);
+}
+
 Permissions permissions_for(const Metadata& source, const ExistingEntry& existing,
                             const PermissionRules& rules) {
   if (existing.kind == ExistingEntry::Kind::kTopFolder && rules.policy.keeps_top)
-    return for_kept_top(source, existing.metadata, rules.restore);
+    return for_kept_top(source, existing.metadata, rules);
 
   Permissions result{source};
   if (rules.restore != Restore::kUnprivileged) return result;
 
-  // The entry keeps its group and its ACL. The source's group bits are meant for the source's group
-  // or this user's, and would become the mask of an ACL.
-  const std::uint32_t group = existing.metadata.gid;
-  const bool is_foreign = group != source.gid && group != rules.own_group;
-  if (is_foreign || existing.has_acl)
-    result.metadata.mode = limit_for_foreign_group(source.mode, existing);
-  if (result.metadata.mode != source.mode) result.withheld = Withheld::kForeignGroupOrAcl;
+  // The entry keeps its group and its ACL. With the primary group, it is limited as a new one is.
+  result.metadata.mode = mode_for_group(source, existing, rules);
+  const bool is_as_new = existing.metadata.gid == rules.own_group && !existing.has_acl;
+  if (result.metadata.mode != source.mode && !is_as_new)
+    result.withheld = Withheld::kForeignGroupOrAcl;
 
   if (rules.policy.inherits && existing.kind != ExistingEntry::Kind::kFile)
     result.metadata.mode |= existing.metadata.mode & S_ISGID;

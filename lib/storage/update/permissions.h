@@ -19,6 +19,7 @@ struct PermissionRules {
   AccessPolicy policy;
   Restore restore = Restore::kUnprivileged;
   std::uint32_t own_group = 0;  // of the user who runs the update
+  OwnGroups groups = {};
 };
 
 // Why an entry grants less access than its source.
@@ -28,6 +29,11 @@ struct Permissions {
   Metadata metadata;  // to be restored in place of the source's
   Withheld withheld = Withheld::kNothing;
 };
+
+// The source's mode, without the access that the entry's group would gain although the source's
+// group bits are not meant for it.
+std::uint32_t mode_for_group(const Metadata& source, const ExistingEntry& existing,
+                             const PermissionRules& rules);
 
 Permissions permissions_for(const Metadata& source, const ExistingEntry& existing,
                             const PermissionRules& rules);

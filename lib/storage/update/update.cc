@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "storage/files/groups.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
 #include "storage/files/sync_set.h"
@@ -42,6 +43,7 @@ class Mover {
         restores_ && job_.restore != Restore::kAll && plan_.first_name(entry) == entry;
     if (keeps || !restores_) set_group(entry, folder, source, name_part(from));
     if (keeps) P2P_TRY(keep_acl(entry, folder, source, name_part(from)));
+    if (keeps) P2P_TRY(give_new_group(entry, source, name_part(from)));
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
@@ -73,6 +75,22 @@ class Mover {
     if (struct stat staged{}; fstat(source, &staged) == 0 && (staged.st_mode & S_ISGID) != 0 &&
                               !(inherits && staged.st_gid == at.st_gid))
       set(getegid());
+  }
+
+  // For a new entry, and for a file that could not keep the group of the one which it replaces.
+  Status give_new_group(std::size_t index, int source, const std::string& name) {
+    const bool is_file = plan_.manifest().entries[index].is_file();
+    if (!is_file && job_.file_system.follows_symlinks) return {};
+    const std::string& path = plan_.path_of(index);
+    if (const struct stat& old = plan_.found(index); is_file && S_ISREG(old.st_mode)) {
+      P2P_ASSIGN(const FileStatus staged, stat_at(source, name, plan_.shown_root()));
+      if (staged && staged->st_gid == old.st_gid) return {};
+    }
+
+    if (std::exchange(probed_folder_, folder_part(path)) != folder_part(path))
+      P2P_SET(heritage_, folders_.heritage(folder_part(path)));
+    return give_group_and_limit(source, name, plan_.manifest().archive->entries[index], heritage_,
+                                job_, plan_.shown_root() / path);
   }
 
   // A lost ACL would change who may read the staged file.
@@ -124,6 +142,7 @@ class Mover {
   FolderCursor staging_{staged_.root()};
   std::string_view probed_folder_ = "/";  // no folder has this path
   std::optional<Metadata> new_file_;      // in that folder
+  Heritage heritage_;                     // likewise, for an archive
 };
 
 Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t index,

@@ -19,6 +19,7 @@
 #include "os/on_threads.h"
 #include "storage/download/place.h"
 #include "storage/download/staged_tree.h"
+#include "storage/files/groups.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
 #include "storage/records/suspects.h"
@@ -101,6 +102,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->placement_ = options.placement;
   plan->rules_ = {options.placement.access, options.placement.restore, getegid()};
   plan->restores_ = content.archive && options.placement.restore != Restore::kNothing;
+  if (plan->restores_) plan->rules_.groups = match_own_groups(options.placement.source_groups);
   const UrlCopy* const copy = options.placement.url_copy.get();
   const PartPatterns& patterns = plan->patterns_ =
       copy != nullptr ? copy->patterns() : options.part.value_or(PartPatterns());
