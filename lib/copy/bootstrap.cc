@@ -56,7 +56,7 @@ new=
 refuse() {
   rm -f "$new"
   version=@OLDEST@
-  if works p2p; then say earlier $version; run p2p; fi
+  if works p2p; then say earlier "$(id -g ${sudo:+root})" "$(id -gn ${sudo:+root} 2>/dev/null)"; run p2p; fi
   case $(trusted p2p && "$program" --version </dev/null 2>/dev/null) in
     'p2p 0.'[1-7].*) say "unsupported $*. @TOO_OLD@" ;;
     *) say "unsupported $*" ;;

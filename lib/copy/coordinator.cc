@@ -26,7 +26,7 @@ std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source
   return {all.begin() + static_cast<std::ptrdiff_t>(seed.excludes_from_files), all.end()};
 }
 
-FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
+FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source, bool is_host_earlier) {
   job.source = source;
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
@@ -40,42 +40,13 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
   const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
   const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0;
-  if (job.overwrite && (job.dry_run || has_patterns || has_rounds)) {
+  // 0.8.0 would swap the top folder for one with the default mode.
+  const bool may_open_top = is_host_earlier && source.is_folder && !seed.tree.archive;
+  if (job.overwrite && (job.dry_run || has_patterns || has_rounds || may_open_top)) {
     job.overwrite = false;
     job.placement.updates = job.placement.deletes = true;
   }
   return job;
-}
-
-Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host,
-                                     bool is_as_is) {
-  std::vector<Done> results;
-  std::vector<std::string> problems;
-  std::size_t withheld = 0;
-  bool has_spared = false;
-  for (const RoundTracker& source : sources) {
-    const Round& round = source.offer().round;
-    const std::size_t count = results.emplace_back(source.result(host)).withheld_deletions;
-    if (round.spared_extensions.empty()) {
-      withheld += count;
-    } else if (count > 0) {
-      has_spared = true;
-      problems.push_back("withheld " + describe_spared(count, round));
-    }
-    if (!round.failure.empty()) problems.push_back(round.failure);
-  }
-
-  // The flag does not bring back a file that has vanished.
-  const bool has_open_files = !problems.empty() && !is_as_is;
-  if (withheld > 0)
-    problems.push_back(
-        "withheld " + counted(withheld, "deletion") +
-        (problems.empty() ? ", since a file that vanished may have been renamed" : ""));
-  if (problems.empty()) return results;
-  return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
-                       has_spared ? "; run it again once that file is saved"
-                                  : "; run it again with --update, or exclude such files",
-                       has_open_files ? kAsIsAdvice : "");
 }
 
 }  // namespace
@@ -90,7 +61,7 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
       received_(now) {
   for (SeedJob& seed : plan_.seeds) {
     seed.deletes = plan_.fetch.placement.deletes || plan_.fetch.overwrite;
-    seed.tree.cuts_at_files = true;
+    seed.tree.cuts_at_files = seed.relays_copies = true;
   }
 }
 
@@ -136,20 +107,34 @@ void Coordinator::on_activity(std::size_t number, Time now) {
   logins_.on_activity(number, now);
 }
 
-void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
+void Coordinator::on_ready(std::size_t number, Time now,
+                           const std::optional<EarlierHost>& earlier) {
   if (members_[number].state != State::kStarting) return;
 
   logins_.on_ready(number);
   members_[number].state = State::kReady;
-  members_[number].version = version;
+  members_[number].earlier = earlier;
   if (number > 0) send_jobs(number, now);
   if (number == 0)
     for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));
   start_more(now);
 }
 
+// Fails a host that could not copy the offer safely.
+bool Coordinator::admit(std::size_t number, const Seeding& offer) {
+  const Member& member = members_[number];
+  if (member.state != State::kReady || !member.earlier) return true;
+
+  const bool hides_groups = members_[0].earlier && plan_.seeds[offer.index].tree.archive;
+  const Status safe = check_earlier_host(*member.earlier, offer, hides_groups, plan_.fetch);
+  if (!safe) on_closed(number, safe.error());
+  return safe.has_value();
+}
+
 void Coordinator::send_jobs(std::size_t number, Time now) {
   if (!source_) return;
+  for (const RoundTracker& source : seeded_)
+    if (!admit(number, source.offer())) return;
   for (RoundTracker& source : seeded_) send_job(number, source, now);
 }
 
@@ -158,9 +143,11 @@ void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
   if (member.state != State::kReady || !source.take_job(number)) return;
 
   const Seeding& offer = source.offer();
+  if (!admit(number, offer)) return;
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   plan_.fetch.namesakes = namesakes_[offer.name];
-  send(number, frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer)));
+  send(number,
+       frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer, member.earlier.has_value())));
   progressed_ = received_ = now;
 }
 
@@ -184,10 +171,10 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   if (frame.type != Frame::Type::kMessage) return forward(number, std::move(frame));
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
   const Status handled =
-      number == 0
-          ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Warning, Failed>(frame, handle)
-          : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Done, Warning,
-                     Failed>(frame, handle);
+      number == 0 ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Kept, Warning, Failed>(
+                        frame, handle)
+                  : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Copies,
+                             Done, Warning, Failed>(frame, handle);
   if (!handled) on_closed(number, handled.error());
 }
 
@@ -202,6 +189,9 @@ void Coordinator::forward(std::size_t number, Frame frame) {
 }
 
 void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
+  if (members_[0].earlier)
+    if (const Status safe = check_earlier_source(seeding, plan_.seeds.front(), plan_.fetch); !safe)
+      return on_closed(0, safe.error());
   if (source_) return on_later_offer(seeding, now);
   if (!namesakes_.try_emplace(seeding.name).second)
     return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
@@ -217,6 +207,7 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
 void Coordinator::on_message(std::size_t, const Vanished& vanished, Time now) {
   if (source_) return;
   unreadable_sources_ += vanished.is_unreadable;
+  if (!vanished.is_unreadable) vanished_sources_.push_back(vanished.path);
   if (plan_.seeds.size() == 1)
     return on_closed(0, corrupt_error(Cause::kSourceChanged, unreadable_sources_ > 0
                                                                  ? "no source is readable"
@@ -233,6 +224,16 @@ void Coordinator::on_message(std::size_t, const Stale& stale, Time now) {
 void Coordinator::on_message(std::size_t, const Shrunk& shrunk, Time now) {
   if (shrunk.index < seeded_.size()) seeded_[shrunk.index].on_shrunk(shrunk);
   advance_rounds(now);
+}
+
+void Coordinator::on_message(std::size_t number, const Copies& copies, Time) {
+  Copies numbered = copies;
+  numbered.host = number;
+  send(0, frame_of(numbered));
+}
+
+void Coordinator::on_message(std::size_t, const Kept& kept, Time) {
+  if (kept.host > 0 && kept.host < members_.size()) send(kept.host, frame_of(kept));
 }
 
 // Hosts that were done take part again, so that all get the same versions.
@@ -325,9 +326,54 @@ void Coordinator::on_message(std::size_t number, const Done& done, Time now) {
   if (source.is_complete(number) && ++member.complete_sources == seeded_.size()) finish(number);
 }
 
+Result<std::vector<Done>> Coordinator::outcome_of(std::size_t host) const {
+  const bool is_as_is = plan_.seeds.front().as_is;
+  std::vector<Done> results;
+  std::vector<std::string> writing, missing;
+  std::size_t withheld = 0;
+  if (!vanished_sources_.empty() && !is_as_is)
+    missing.push_back(name_files(vanished_sources_) + " vanished");
+
+  for (const RoundTracker& source : seeded_) {
+    const Round& round = source.offer().round;
+    const Done& done = results.emplace_back(source.result(host));
+    if (!done.kept.empty())
+      writing.push_back(
+          "kept the earlier copy of " + name_files(done.kept) +
+          ", since a file that is being written without appending may only extend it");
+    if (!round.empty_or_binary.empty() && !plan_.fetch.dry_run)
+      writing.push_back("open for writing, and empty or binary, so perhaps half saved: " +
+                        round.empty_or_binary);
+
+    if (round.spared_extensions.empty() && round.deletions_stopped_by.empty())
+      withheld += done.withheld_deletions;
+    else if (done.withheld_deletions > 0)
+      writing.push_back("withheld " + describe_spared(done.withheld_deletions, round));
+
+    if (!round.failure.empty())
+      missing.push_back(round.failure);
+    else if (members_[0].earlier && round.kind == Round::Kind::kWithheldDeletions && !is_as_is)
+      missing.push_back("a file of " + source.offer().name + " vanished");  // 0.8.0 only warns
+  }
+
+  if (withheld > 0)
+    missing.push_back(
+        "withheld " + counted(withheld, "deletion") +
+        (missing.empty() ? ", since a file that vanished may have been renamed" : ""));
+  if (writing.empty() && missing.empty()) return results;
+
+  const char* const remedy =
+      missing.empty()
+          ? "; run it again once that file is saved, exclude it, or let the job append to it"
+          : "; run it again with --update, or exclude such files";
+  writing.insert(writing.end(), missing.begin(), missing.end());
+  return corrupt_error(Cause::kSourceChanged, absl::StrJoin(writing, "; "), remedy,
+                       is_as_is ? "" : kAsIsAdvice);
+}
+
 void Coordinator::finish(std::size_t number) {
   Member& member = members_[number];
-  const auto outcome = outcome_of(seeded_, number, plan_.seeds.front().as_is);
+  const auto outcome = outcome_of(number);
   if (!outcome) return on_closed(number, outcome.error());
 
   member.is_done = true;

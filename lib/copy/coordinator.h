@@ -16,6 +16,7 @@
 #include <set>
 #include <vector>
 
+#include "copy/earlier_host.h"
 #include "copy/login_queue.h"
 #include "copy/messages.h"
 #include "copy/round_tracker.h"
@@ -57,7 +58,8 @@ class Coordinator {
 
   void on_timeout(Time now);
   void on_activity(std::size_t number, Time now);
-  void on_ready(std::size_t number, Time now, unsigned version = kProtocolVersion);
+  void on_ready(std::size_t number, Time now,
+                const std::optional<EarlierHost>& earlier = std::nullopt);
   void on_frame(std::size_t number, Frame frame, Time now);
   void on_closed(std::size_t number, const Error& why, LoginFailure login = LoginFailure::kFinal);
 
@@ -76,18 +78,20 @@ class Coordinator {
     Time heard = {};
     bool is_done = false, has_failed = false, is_tunnelled = false;
     bool has_outcome = false;
-    unsigned version = kProtocolVersion;
+    std::optional<EarlierHost> earlier = std::nullopt;
     std::size_t complete_sources = 0;
     Progress progress = {};
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
 
   void start_more(Time now);
+  bool admit(std::size_t number, const Seeding& offer);
   void send_jobs(std::size_t number, Time now);
   void send_job(std::size_t number, RoundTracker& source, Time now);
   void begin_copy(Time now);
   void advance_rounds(Time now);
   void on_later_offer(const Seeding& offer, Time now);
+  Result<std::vector<Done>> outcome_of(std::size_t host) const;
   void finish(std::size_t number);
   void forward(std::size_t number, Frame frame);
   void send(std::size_t number, const Frame& frame);
@@ -95,6 +99,8 @@ class Coordinator {
   void on_message(std::size_t number, const Vanished& vanished, Time now);
   void on_message(std::size_t number, const Stale& stale, Time now);
   void on_message(std::size_t number, const Shrunk& shrunk, Time now);
+  void on_message(std::size_t number, const Copies& copies, Time now);
+  void on_message(std::size_t number, const Kept& kept, Time now);
   void on_message(std::size_t number, const Progress& progress, Time now);
   void on_message(std::size_t number, const Listening& listening, Time now);
   void on_message(std::size_t number, const Probed& probed, Time now);
@@ -109,6 +115,7 @@ class Coordinator {
   std::vector<Member> members_;
   LoginQueue logins_{members_.size(), plan_.logins};
   std::size_t ended_ = 0, unreadable_sources_ = 0;
+  std::vector<std::string> vanished_sources_;
   Time now_;
   std::vector<RoundTracker> seeded_;
   std::map<std::string, decltype(FetchJob::namesakes)> namesakes_;  // by the sources' names

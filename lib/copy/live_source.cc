@@ -5,8 +5,10 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "content/path_rules.h"
 #include "copy/location.h"
+#include "copy/round_tracker.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
 #include "net/log.h"
@@ -18,8 +20,13 @@
 namespace p2p::copy {
 namespace {
 
-// Further files are only counted.
-constexpr std::size_t kMaxNamedFiles = 20;
+bool stops_deletions(const VersionTrust& trust) {
+  return trust.spares == VersionTrust::Spares::kAll;
+}
+
+bool is_empty_or_binary(const VersionTrust& trust) {
+  return trust.writing == VersionTrust::Writing::kEmptyOrBinary;
+}
 
 // A manifest's own name reaches trackers and lists, so its rules stay strict.
 std::string portable_name(std::string name) {
@@ -145,6 +152,18 @@ Result<LiveSource::Offer> LiveSource::revise(const FileSizes& earlier_sizes) {
   return offer(std::move(scan));
 }
 
+Result<Kept> LiveSource::compare(const Copies& copies) {
+  Kept kept{copies.id, copies.host};
+  for (const OpenFile& copy : copies.files) {
+    const std::pair key(copy.entry, copy.bytes);
+    if (!copy.hash.empty() && !start_hashes_.contains(key))
+      P2P_SET(start_hashes_[key], latest_->hash_start(copy.entry, copy.bytes));
+    if (copy.hash.empty() || !start_hashes_[key] || start_hashes_[key]->hex() != copy.hash)
+      kept.files.push_back(copy);
+  }
+  return kept;
+}
+
 bool LiveSource::is_selected(const std::string& path) {
   return path.empty() || selection_.selects(path, false);
 }
@@ -173,22 +192,36 @@ void LiveSource::add_open_files(Round& round) {
   for (const LiveScan::File& file : latest_->files()) {
     const Entry& entry = latest_->manifest().entries[file.entry];
     const VersionTrust& trust = file.trust;
+    open_files_.erase(entry.path);
     if (trust == VersionTrust() || file.is_dropped() || !is_selected(entry.path)) continue;
 
-    if (trust.max_replaced_bytes && !job_.as_is)
-      round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
-    if (trust.warning == kIfShorter) round.open_text.emplace(entry.path, entry.size_bytes);
     if (trust.warning == kHalfSaved) names.push_back(shown(entry.path));
-    if (!protects || trust.spares == kNothing) continue;
-    spared_extensions_.insert(trust.spares == kAnywhere ? saved_extension(entry.path)
-                                                        : extension_at_depth(entry.path));
+    if (protects && trust.spares == kItsExtension)
+      spared_extensions_.insert(saved_extension(entry.path));
+    const bool only_extends = trust.writing != VersionTrust::Writing::kNone && !job_.as_is;
+    if (only_extends) open_files_.emplace(entry.path, trust);
+
+    if (only_extends && job_.relays_copies)
+      round.open_files.push_back({entry.path, file.entry, entry.size_bytes});
+    else if (trust.max_replaced_bytes && !job_.as_is)
+      round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
+    else if (trust.warning == kIfShorter)
+      round.open_text.emplace(entry.path, entry.size_bytes);
   }
 
   if (!names.empty())
     net::log_warn("still being written, and so perhaps incomplete: ", name_files(names));
 }
 
+std::string LiveSource::name_open_files(bool (*selects)(const VersionTrust&)) const {
+  std::vector<std::string> names;
+  for (const auto& [path, trust] : open_files_)
+    if (selects(trust)) names.push_back(shown(path));
+  return name_files(names);
+}
+
 Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
+  start_hashes_.clear();
   Round round{.number = round_, .skipped = dropped_entries(*latest_)};
   const bool is_file = scan.manifest->root == Manifest::Root::kFile;
   const bool has_nothing =
@@ -196,9 +229,12 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
   if (has_nothing) return next();
 
   add_open_files(round);
-  const bool may_delete_all = vanished_.empty() && spared_extensions_.empty();
+  // --overwrite keeps a copy of an open file only if its deletions have a round of their own.
+  const bool defers_deletions = !open_files_.empty() && protects_from_deletion(whole_->manifest());
+  const bool may_delete_all = vanished_.empty() && spared_extensions_.empty() && !defers_deletions;
   const bool is_whole = round_ == 0 && round.skipped.empty() && may_delete_all;
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
+  if (is_whole) round.empty_or_binary = name_open_files(is_empty_or_binary);
   return Offer{std::move(scan), std::move(round)};
 }
 
@@ -247,15 +283,23 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
       .kind = is_complete ? Round::Kind::kDeletions : Round::Kind::kWithheldDeletions,
       .skipped = {{0, scan.manifest->entries.size()}},
   };
-  if (is_complete)
+  round.empty_or_binary = name_open_files(is_empty_or_binary);
+  if (is_complete && protects_from_deletion(whole_->manifest()))
+    round.deletions_stopped_by = name_open_files(stops_deletions);
+  if (!round.deletions_stopped_by.empty()) round.kind = Round::Kind::kWithheldDeletions;
+  if (round.kind == Round::Kind::kDeletions)
     round.spared_extensions.assign(spared_extensions_.begin(), spared_extensions_.end());
   for (const LiveScan::File& file : whole_->files()) {
     const Entry& entry = whole_->manifest().entries[file.entry];
     if (file.is_dropped() && std::ranges::binary_search(vanished_, shown(entry.path)))
       round.vanished_bytes += entry.size_bytes;
   }
-  if (!uncaught.empty())
-    round.failure = "all files arrived except " + name_files(uncaught) + ", which kept changing";
+  std::vector<std::string> missing;
+  if (!vanished_.empty() && !job_.as_is)
+    missing.push_back(name_files(vanished_) + ", which vanished");
+  if (!uncaught.empty()) missing.push_back(name_files(uncaught) + ", which kept changing");
+  if (!missing.empty())
+    round.failure = "all files arrived except " + absl::StrJoin(missing, ", and ");
   if (is_only_file && !is_complete)
     round.failure = job_.path + (uncaught.empty() ? " vanished" : " kept changing");
   if (!uncaught.empty() && std::ranges::any_of(left, &LiveScan::File::lacks_space))
@@ -264,15 +308,6 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
                     ", so set TMPDIR on the source's host to a larger disk");
 
   return Offer{std::move(scan), std::move(round)};
-}
-
-std::string name_files(const std::vector<std::string>& paths) {
-  std::string text;
-  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedFiles); ++i)
-    absl::StrAppend(&text, i > 0 ? ", " : "", paths[i]);
-  if (paths.size() > kMaxNamedFiles)
-    absl::StrAppend(&text, " and ", paths.size() - kMaxNamedFiles, " more");
-  return text;
 }
 
 // A host that was done before a file vanished keeps that file.

@@ -1,9 +1,10 @@
 // LiveSource: turns one source of `p2p cp`, which may be changing, into rounds (copy/messages.h).
 //
 // Call first(). While hosts fetch a round, call revise() if is_stale(). Once they have it, call
-// next() unless it was the last. These three block on the disk. Not thread-safe.
+// next() unless it was the last. These and compare() block on the disk. Not thread-safe.
 #pragma once
 
+#include <map>
 #include <set>
 
 #include "copy/messages.h"
@@ -32,11 +33,14 @@ class LiveSource {
   bool is_stale() const { return latest_ && latest_->is_stale(); }
   Result<Offer> revise(const FileSizes& earlier_sizes);
   Result<Offer> next();
+  // Finds the copies with which the files of the latest offer do not begin.
+  Result<Kept> compare(const Copies& copies);
 
  private:
   Result<Offer> offer(Scan scan);
   Result<Offer> close(const std::vector<LiveScan::File>& left);
   void add_open_files(Round& round);
+  std::string name_open_files(bool (*selects)(const VersionTrust&)) const;
   Status add_vanished(const std::vector<std::string>& paths);
   bool protects_from_deletion(const Manifest& manifest) const;
   bool is_selected(const std::string& path);
@@ -52,10 +56,11 @@ class LiveSource {
   std::size_t unreadable_ = 0;
   std::vector<std::string> vanished_, matched_excludes_;
   std::set<std::string> spared_extensions_;
+  std::map<std::string, VersionTrust> open_files_;  // those that were open when they were last sent
+  // Of the latest offer, by entry and length. Most hosts have the same copy.
+  std::map<std::pair<std::size_t, std::uint64_t>, std::optional<Digest>> start_hashes_;
 };
 
-// Lists the first few, and counts the rest.
-std::string name_files(const std::vector<std::string>& paths);
 void warn_of_vanished(const std::string& paths);
 
 }  // namespace p2p::copy

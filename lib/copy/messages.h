@@ -10,6 +10,9 @@
 // A source that changes takes several rounds, each with its Seeding, FetchJobs and Dones. The first
 // has all files that could be read, the next two retry the others, and the last only deletes. A
 // Rescan asks for the next round, or after Stale for a revision of this one that skips more files.
+//
+// A host that has copies of files in Round::open_files sends Copies before it writes. The source
+// responds with Kept, which names those that the open files would not extend.
 #pragma once
 
 #include <map>
@@ -43,15 +46,25 @@ struct SeedJob {
   bool may_vanish = false;              // it has existed, and is not the only source
   bool deletes = false;                 // the hosts delete the files that it lacks
   bool skips_unreadable = false;
-  bool as_is = false;  // no copy on a host is protected from a file that is being written
+  bool as_is = false;          // no copy on a host is protected from a file that is being written
+  bool relays_copies = false;  // the coordinator passes on Copies, which that of 0.8.0 does not
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
-    P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is);
+    P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is, relays_copies);
   }
 };
 
 using FileSizes = std::map<std::string, std::uint64_t>;  // by path within a content
+
+// A file that is open for writing, or the copy of it on a host.
+struct OpenFile {
+  std::string path;  // within a content
+  std::size_t entry = 0;
+  std::uint64_t bytes = 0;
+  std::string hash = {};  // of a copy, in hex; empty if that is longer or unreadable
+  friend void json_fields(auto& f, OpenFile& r) { P2P_KEYS(kRequired, path, entry, bytes, hash); }
+};
 
 struct Round {
   // The numbers are sent.
@@ -59,7 +72,7 @@ struct Round {
     kWhole = 0,
     kPartial = 1,  // deletes nothing
     kDeletions = 2,
-    kWithheldDeletions = 3,  // only counts them, since a file is missing
+    kWithheldDeletions = 3,  // only counts them, since a file is missing or open
   };
   unsigned number = 0;
   Kind kind = Kind::kWhole;
@@ -69,13 +82,18 @@ struct Round {
   FileSizes open_text = {};   // these replace longer copies, with a warning
   std::vector<std::string> spared_extensions = {};  // for kDeletions; see spare_extensions()
 
+  std::vector<OpenFile> open_files = {};  // these may only extend their copies
+  // In the last round, these name open files.
+  std::string deletions_stopped_by = {}, empty_or_binary = {};
+
   std::uint64_t vanished_bytes = 0;  // in the last round: of the first round's content
 
   bool is_last() const { return kind != Kind::kPartial; }
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
     P2P_KEYS(kOptional, number, kind, skipped, failure, half_saved, vanished_bytes);
-    P2P_KEYS(kOptional, open_text, spared_extensions);
+    P2P_KEYS(kOptional, open_text, spared_extensions, open_files, deletions_stopped_by,
+             empty_or_binary);
   }
 };
 
@@ -143,6 +161,27 @@ struct Shrunk {
   friend void json_fields(auto& f, Shrunk& r) {
     P2P_KEYS(kRequired, index, content, earlier_sizes);
   }
+};
+
+struct Copies {
+  static constexpr const char* kOp = "copies";
+  std::uint64_t id = 0;
+  std::size_t index = 0;
+  ContentId content;
+  std::vector<OpenFile> files;
+  std::size_t host = 0;  // set by the coordinator
+  friend void json_fields(auto& f, Copies& r) {
+    P2P_KEYS(kRequired, id, index, content, files, host);
+  }
+};
+
+// There is no response for an outdated content, since the host then gets another job.
+struct Kept {
+  static constexpr const char* kOp = "kept";
+  std::uint64_t id = 0;
+  std::size_t host = 0;
+  std::vector<OpenFile> files = {};
+  friend void json_fields(auto& f, Kept& r) { P2P_KEYS(kRequired, id, host, files); }
 };
 
 struct Rescan {
@@ -247,11 +286,12 @@ struct Done {
   unsigned round = 0;
   bool has_written = false;  // else it has only compared
   std::size_t withheld_deletions = 0;
+  std::vector<std::string> kept = {};  // the open files whose earlier copies stay
 
   UpdateCounts counts() const { return updated.value_or(written.value_or(UpdateCounts())); }
   friend void json_fields(auto& f, Done& r) {
     P2P_KEYS(kOptional, path, bytes_fetched, updated, written, index, round, has_written,
-             withheld_deletions);
+             withheld_deletions, kept);
   }
 };
 

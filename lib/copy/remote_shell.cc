@@ -37,6 +37,15 @@ Result<std::pair<Fd, Fd>> socket_pair() {
   return std::pair(Fd(ends[0]), Fd(ends[1]));
 }
 
+// `id -gn` prints the number of a group that has no name.
+EarlierHost parse_earlier(std::string_view text) {
+  const std::size_t space = std::min(text.find(' '), text.size());
+  const std::string id(text.substr(0, space)), name(text.substr(std::min(space + 1, text.size())));
+  EarlierHost host{.group_name = name == id ? "" : name};
+  if (!absl::SimpleAtoi(id, &host.group)) host.group = UINT32_MAX;
+  return host;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<ShellProcesses>> ShellProcesses::make() {
@@ -161,11 +170,11 @@ void RemoteShell::on_line(std::string_view line) {
   if (line == "ready") {
     is_ready_ = true;
     last_errors_.clear();  // a banner
-    handlers_.on_ready(version_);
+    handlers_.on_ready(earlier_);
   } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
     upload(*wanted, line.ends_with(" gzip"));
   } else if (line.starts_with(kEarlier)) {
-    version_ = kOldestProtocolVersion;
+    earlier_ = parse_earlier(line.substr(kEarlier.size()));
   } else if (line != "login") {
     fail(io_error(
         Cause::kUnsupported,

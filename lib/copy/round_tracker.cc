@@ -7,6 +7,12 @@
 #include "base/counted.h"
 
 namespace p2p::copy {
+namespace {
+
+// Further files are only counted.
+constexpr std::size_t kMaxNamedFiles = 20;
+
+}  // namespace
 
 RoundTracker::RoundTracker(Seeding first, std::size_t hosts)
     : offer_(std::move(first)), hosts_(hosts + 1) {
@@ -53,6 +59,8 @@ void RoundTracker::on_done(std::size_t number, const Done& done) {
   (sum.updated ? sum.updated : sum.written) = sum.counts() + done.counts();
   sum.bytes_fetched += done.bytes_fetched;
   sum.withheld_deletions += done.withheld_deletions;
+  for (const std::string& path : done.kept)
+    if (std::ranges::count(sum.kept, path) == 0) sum.kept.push_back(path);
   sum.has_written |= done.has_written;
 }
 
@@ -86,7 +94,20 @@ bool RoundTracker::is_complete(std::size_t host) const {
   return hosts_[host].step == Step::kDone && offer_.round.is_last();
 }
 
+std::string name_files(const std::vector<std::string>& paths) {
+  std::string text;
+  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedFiles); ++i)
+    absl::StrAppend(&text, i > 0 ? ", " : "", paths[i]);
+  if (paths.size() > kMaxNamedFiles)
+    absl::StrAppend(&text, " and ", paths.size() - kMaxNamedFiles, " more");
+  return text;
+}
+
 std::string describe_spared(std::size_t deletions, const Round& round) {
+  if (!round.deletions_stopped_by.empty())
+    return absl::StrCat(counted(deletions, "deletion"), ", since a program is writing ",
+                        round.deletions_stopped_by, " without appending");
+
   std::string kinds;
   for (const std::string& extension : round.spared_extensions)
     absl::StrAppend(&kinds, kinds.empty() ? "" : ", ", extension.starts_with('.') ? "*" : "",

@@ -51,10 +51,13 @@ class RoundTracker {
 
 // Ends a message about a file or a deletion that was withheld because of a writer.
 inline constexpr char kAsIsAdvice[] =
-    ". --as-is copies open files as far as they are written, and withholds no deletion for them, "
-    "so it may replace or delete the last whole checkpoint";
+    ". --as-is copies open files as far as they are written, withholds no deletion for them, and "
+    "accepts vanished files, so it may replace or delete the last whole checkpoint";
 
-// Continues the words "withheld " for deletions that the round's extensions have spared.
+// Lists the first few, and counts the rest.
+std::string name_files(const std::vector<std::string>& paths);
+
+// Continues the words "withheld " for deletions that a file which is being written has stopped.
 std::string describe_spared(std::size_t deletions, const Round& round);
 
 }  // namespace p2p::copy

@@ -7,6 +7,7 @@
 #include "copy/exclude_checks.h"
 #include "copy/folder_level.h"
 #include "copy/location.h"
+#include "crypto/digest.h"
 #include "os/disk_space.h"
 #include "os/file_system.h"
 #include "os/private_file.h"
@@ -86,6 +87,17 @@ FileSizes find_longer_copies(const FileSizes& files, const fs::path& place) {
   return longer;
 }
 
+// An empty copy is the start of any file.
+std::vector<OpenFile> find_copies(const std::vector<OpenFile>& files, const fs::path& place) {
+  std::vector<OpenFile> copies;
+  for (const OpenFile& file : files) {
+    struct stat copy {};
+    if (lstat((file.path.empty() ? place : place / file.path).c_str(), &copy) != 0) continue;
+    if (S_ISREG(copy.st_mode) && copy.st_size > 0) copies.push_back(file);
+  }
+  return copies;
+}
+
 // A container may have a boot id of its own, and then looks like a clone of the source's machine.
 bool may_overlap_in_container(FetchJob job, const TargetFacts& facts, const std::string& home) {
   if (!differ_only_in_boot(job.source.disk, facts.location.disk)) return false;
@@ -122,6 +134,7 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.starts_at_home = fs::equivalent(".", home, ignored);
   facts.longer_copies = find_longer_copies(source.round.half_saved, place);
   facts.longer_text = find_longer_copies(source.round.open_text, place);
+  facts.open_copies = find_copies(source.round.open_files, place);
   facts.may_overlap_in_container = may_overlap_in_container(job, facts, home);
   facts.groups = match_own_groups(named_groups(source));
   facts.level = find_level(job, facts.path);
@@ -190,6 +203,29 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
     fs::create_directories(facts.place.parent_path(), failure);
   if (failure) return system_error("create", facts.path, failure.value());
   return choice;
+}
+
+std::vector<OpenFile> hash_copies(std::vector<OpenFile> files, const fs::path& place) {
+  constexpr std::uint64_t kBlockBytes = std::uint64_t{1} << 20;
+  for (OpenFile& file : files) {
+    const fs::path path = file.path.empty() ? place : place / file.path;
+    const Fd copy(open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+    struct stat status {};
+    if (!copy || fstat(copy.get(), &status) != 0 || std::cmp_greater(status.st_size, file.bytes))
+      continue;
+    file.bytes = static_cast<std::uint64_t>(status.st_size);
+
+    Hasher hasher;
+    Bytes block;
+    std::uint64_t at = 0;
+    for (; at < file.bytes; at += block.size()) {
+      block.resize(std::min(kBlockBytes, file.bytes - at));
+      if (try_read_all(copy.get(), block.data(), block.size(), static_cast<off_t>(at)) != 0) break;
+      hasher.update(block);
+    }
+    if (at == file.bytes) file.hash = hasher.finish().hex();
+  }
+  return files;
 }
 
 Status prepare_round(const FetchJob& job, const engine::Target& target) {

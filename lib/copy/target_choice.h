@@ -27,4 +27,7 @@ bool has_wrong_modes(const UpdatePlan& plan);
 // The error for a target that was compared and differs. Cause::kInUse if it is being written.
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan);
 
+// Returns the open files with the lengths and hashes of their copies at `place`.
+std::vector<OpenFile> hash_copies(std::vector<OpenFile> files, const std::filesystem::path& place);
+
 }  // namespace p2p::copy

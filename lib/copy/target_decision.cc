@@ -82,7 +82,9 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.deletes &= round.kind != Round::Kind::kPartial;
   placement.updates |= job.has_written;
   placement.skipped = round.skipped;
-  placement.spared_extensions = round.spared_extensions;
+  // A source of 0.8.0 may put a depth before an extension, as in "/*/*.csv".
+  for (const std::string& each : round.spared_extensions)
+    placement.spared_extensions.push_back(each.substr(std::min(each.find('.'), each.size())));
   placement.records_hashes = true;
   placement.round = round.number;
   placement.source_groups = named_groups(job.source);
@@ -157,6 +159,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
 
   if ((may_replace(job) || job.has_written) && !is_source) {
     choice.longer_copies = facts.longer_copies;
+    choice.open_copies = facts.open_copies;
     for (const auto& [path, bytes] : facts.longer_text)
       choice.shortened.push_back(path.empty() ? facts.place : facts.place / path);
   }

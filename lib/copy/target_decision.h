@@ -22,6 +22,7 @@ struct TargetFacts {
   bool is_under_sudo = false, starts_at_home = false;
   bool may_overlap_in_container = false;
   FileSizes longer_copies = {}, longer_text = {};
+  std::vector<OpenFile> open_copies = {};
   LevelVerdict level = LevelVerdict::kProceed;
   OwnGroups groups = {};
 };
@@ -56,6 +57,7 @@ struct TargetChoice {
   std::string backing = {};      // for that Marker
   FileSizes longer_copies = {};  // of the files in Round::half_saved, which the job would replace
   std::vector<std::string> shortened = {};  // the paths of such copies for Round::open_text
+  std::vector<OpenFile> open_copies = {};   // of Round::open_files, without their hashes
 };
 
 // A source of 0.8.0 names only the groups of its setgid folders.

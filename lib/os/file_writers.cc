@@ -35,14 +35,14 @@ void FileWriters::add_process(const std::filesystem::path& process) {
     if (statx(AT_FDCWD, descriptor.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &file) != 0)
       return;
     if (S_ISREG(file.stx_mode))
-      fdinfo_.emplace(std::pair(makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino),
+      fdinfo_.emplace(std::pair(file.stx_ino, makedev(file.stx_dev_major, file.stx_dev_minor)),
                       process / "fdinfo" / descriptor.filename());
   });
 }
 
 std::optional<VisibleWriter> FileWriters::of(const struct stat& file) const {
   std::optional<VisibleWriter> writer;
-  for (auto [at, end] = fdinfo_.equal_range({file.st_dev, file.st_ino}); at != end; ++at) {
+  for (auto [at, end] = fdinfo_.equal_range({file.st_ino, file.st_dev}); at != end; ++at) {
     // It begins with "pos: DECIMAL" and "flags: OCTAL" (proc(5)).
     std::ifstream info(at->second);
     std::string key;
@@ -50,12 +50,16 @@ std::optional<VisibleWriter> FileWriters::of(const struct stat& file) const {
     unsigned flags = 0;
     if (!(info >> key >> position >> key >> std::oct >> flags)) continue;
 
-    if (!writer) writer.emplace();
-    writer->appends |= (flags & O_APPEND) != 0;
+    if (!writer) writer = {.appends = true};
+    writer->appends &= (flags & O_APPEND) != 0;
     writer->is_stderr |= at->second.filename() == "2";
-    writer->is_at_end |= position >= file.st_size;
   }
   return writer;
+}
+
+bool FileWriters::has_inode(ino_t inode) const {
+  const auto found = fdinfo_.lower_bound({inode, 0});
+  return found != fdinfo_.end() && found->first.first == inode;
 }
 
 }  // namespace p2p

@@ -11,11 +11,9 @@
 
 namespace p2p {
 
-// Each is true if it holds for any descriptor.
 struct VisibleWriter {
-  bool appends = false;  // O_APPEND
-  bool is_stderr = false;
-  bool is_at_end = false;  // its next write() would extend the file
+  bool appends = false;    // all of its descriptors have O_APPEND
+  bool is_stderr = false;  // any of them
 };
 
 class FileWriters {
@@ -24,11 +22,13 @@ class FileWriters {
   FileWriters();
 
   std::optional<VisibleWriter> of(const struct stat& file) const;
+  // Whether a file with this number is open on any device.
+  bool has_inode(ino_t inode) const;
 
  private:
   void add_process(const std::filesystem::path& process);
 
-  std::multimap<std::pair<dev_t, ino_t>, std::filesystem::path> fdinfo_;
+  std::multimap<std::pair<ino_t, dev_t>, std::filesystem::path> fdinfo_;
 };
 
 }  // namespace p2p

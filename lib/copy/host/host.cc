@@ -120,7 +120,7 @@ class CopyHost {
       if (!*frame) return;
       if ((*frame)->type > Frame::Type::kPing) tunnel_.on_frame(**frame);
       if ((*frame)->type != Frame::Type::kMessage) continue;
-      const Status handled = dispatch<SeedJob, Rescan, FetchJob, Probe, Marker>(
+      const Status handled = dispatch<SeedJob, Rescan, Copies, FetchJob, Kept, Probe, Marker>(
           **frame, [this](const auto& message) { start(message); });
       if (!handled) fail(handled.error());
     }
@@ -175,6 +175,10 @@ class CopyHost {
     if (sources_) sources_->on_message(rescan);
   }
 
+  void start(const Copies& copies) {
+    if (sources_) sources_->on_message(copies);
+  }
+
   Status become_source(const SeedJob& job) {
     P2P_TRY(start_engine(job.port, job.up_limit,
                          {.answers_announces = true, .trusts_advertised = true}));
@@ -194,6 +198,8 @@ class CopyHost {
   }
 
   // ---- a host ----
+
+  void start(const Kept& kept) { targets_.on_kept(kept); }
 
   void start(const Probe& probe) {
     const auto is_reachable = std::make_shared<bool>();

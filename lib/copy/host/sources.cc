@@ -133,6 +133,25 @@ void CopySources::on_message(const Rescan& rescan) {
   });
 }
 
+void CopySources::on_message(const Copies& copies) {
+  if (copies.index >= sources_.size() || !sources_[copies.index].job.tree.archive)
+    return handlers_.on_failed(malformed_error("there is no such source to compare with"));
+
+  enqueue([this, &source = sources_[copies.index], copies] {
+    const bool is_current = copies.content == source.seeding.link.content;
+    net::run_job(
+        loop_, source.seeding.path, net::Loop::Job::kLong,
+        [&source, copies, is_current] {
+          return is_current ? source.live.compare(copies) : Result<Kept>(Kept());
+        },
+        [this, is_current](const Result<Kept>& kept) {
+          if (!kept) return handlers_.on_failed(kept.error());
+          if (is_current) handlers_.send(*kept);
+          end_task();
+        });
+  });
+}
+
 // The engine stops serving the earlier content of the same path.
 void CopySources::serve(Source& source, Result<Offer> offer) {
   if (!offer) return handlers_.on_failed(offer.error());

@@ -25,6 +25,7 @@ class CopySources {
 
   void add(SeedJob job);
   void on_message(const Rescan& rescan);
+  void on_message(const Copies& copies);
   // Reports the sources that can no longer be served. Call it regularly.
   void check();
 

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "client/dry_run.h"
-#include "copy/live_source.h"
 #include "copy/location.h"
 #include "copy/round_tracker.h"
 #include "copy/target_turn.h"
@@ -52,6 +51,7 @@ void CopyTarget::end(Result<Done> done) {
   if (done) {
     done->index = job_.source.index;
     done->round = job_.source.round.number;
+    done->kept = kept_;
   }
   handlers_.on_end(done);
 }
@@ -95,7 +95,8 @@ void CopyTarget::on_chosen(const TargetChoice& choice) {
     return end(Done{*choice.target.output, 0, UpdateCounts()});
 
   // The source itself has longer and newer files than its scan, as soon as a job writes to it.
-  const bool has_longer_files = !choice.longer_copies.empty() || !choice.shortened.empty();
+  const bool has_longer_files =
+      !choice.longer_copies.empty() || !choice.shortened.empty() || !choice.open_copies.empty();
   if (choice.identity != Identity::kOther && (has_longer_files || !job_.source.round.has_files()))
     return ask_if_source(choice, [=, this] { begin(choice); });
   begin(choice);
@@ -105,6 +106,7 @@ void CopyTarget::begin(const TargetChoice& choice) {
   if (!choice.longer_copies.empty())
     return handlers_.send(
         Shrunk{job_.source.index, job_.source.link.content, choice.longer_copies});
+  if (!choice.open_copies.empty()) return ask_which_copies_stay(choice);
   if (!choice.shortened.empty())
     net::log_warn("a shorter version that is still being written replaces ",
                   name_files(choice.shortened));
@@ -117,6 +119,33 @@ void CopyTarget::begin(const TargetChoice& choice) {
   open_unless_source(choice, choice.target);
 }
 
+void CopyTarget::ask_which_copies_stay(const TargetChoice& choice) {
+  net::run_job(
+      loop_, *choice.target.output, net::Loop::Job::kLong,
+      [choice] { return hash_copies(choice.open_copies, *choice.target.output); },
+      [this, choice](std::vector<OpenFile> copies) {
+        if (is_interrupted_) return;
+        awaits_kept_ = choice;
+        handlers_.send(
+            Copies{marker_id_, job_.source.index, job_.source.link.content, std::move(copies)});
+      });
+}
+
+void CopyTarget::on_kept(const Kept& kept) {
+  if (kept.id != marker_id_ || !awaits_kept_ || is_interrupted_) return;
+  TargetChoice choice = *std::exchange(awaits_kept_, std::nullopt);
+  choice.open_copies.clear();
+
+  kept_.clear();
+  for (const OpenFile& file : kept.files) {
+    choice.target.placement.skipped.emplace_back(file.entry, file.entry + 1);
+    kept_.push_back(job_.source.is_folder ? job_.source.name + "/" + file.path : job_.source.name);
+  }
+  if (!job_.source.is_folder && !kept_.empty())
+    return end(Done{*choice.target.output, 0, UpdateCounts()});
+  begin(choice);
+}
+
 engine::Request CopyTarget::request_for(const engine::Target& target) const {
   return {.source = job_.source.link, .part = job_.part, .target = target};
 }
@@ -125,7 +154,7 @@ engine::Request CopyTarget::request_for(const engine::Target& target) const {
 void CopyTarget::compare(const TargetChoice& choice) {
   // If all files count, a chunk that does not match proves a difference.
   const bool may_download =
-      job_.dry_run || job_.lists || !job_.part.empty() || !job_.source.round.skipped.empty();
+      job_.dry_run || job_.lists || !job_.part.empty() || !choice.target.placement.skipped.empty();
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
@@ -166,9 +195,17 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
     if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());
     return end(Done{plan->target(), 0, UpdateCounts()});
   }
-  if (job_.source.round.kind == Round::Kind::kWithheldDeletions)
-    return end(Done{.path = plan->target(), .withheld_deletions = plan->counts().deleted});
-  withheld_deletions_ = plan->surplus().withheld;
+
+  const Round& round = job_.source.round;
+  const bool withholds_all = round.kind == Round::Kind::kWithheldDeletions;
+  withheld_deletions_ = withholds_all ? plan->counts().deleted : plan->surplus().withheld;
+  const bool is_for_writer = !withholds_all || !round.deletions_stopped_by.empty();
+  if (job_.dry_run && is_for_writer && withheld_deletions_ > 0)
+    net::log_warn("would withhold ", describe_spared(std::exchange(withheld_deletions_, 0), round),
+                  kAsIsAdvice);
+  if (withholds_all)
+    return end(Done{.path = plan->target(), .withheld_deletions = withheld_deletions_});
+
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   // An earlier round of a dry run has reported all other changes, and has left them undone.
@@ -179,9 +216,6 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
         handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
-    if (withheld_deletions_ > 0)
-      net::log_warn("would withhold ", describe_spared(withheld_deletions_, job_.source.round),
-                    kAsIsAdvice);
     const UpdateCounts counts = plan->counts();
     return end(Done{plan->target(), 0,
                     reports_only_deletions ? UpdateCounts{.deleted = counts.deleted} : counts});

@@ -27,8 +27,9 @@ class CopyTarget {
   CopyTarget(net::Loop& loop, engine::Engine& engine, FetchJob job, std::string home,
              Handlers handlers);
 
-  // The source's response to any target of this host.
+  // The source's responses to any target of this host.
   void on_marker(const Marker& marker);
+  void on_kept(const Kept& kept);
   // Returns whether on_end will follow, once the verified bytes are recorded.
   bool interrupt();
   // After on_end.
@@ -42,6 +43,7 @@ class CopyTarget {
   void attempt();
   void on_chosen(const TargetChoice& choice);
   void begin(const TargetChoice& choice);
+  void ask_which_copies_stay(const TargetChoice& choice);
   void compare(const TargetChoice& choice);
   void on_compared(const TargetChoice& choice, const UpdatePlan* plan,
                    const std::optional<Error>& difference);
@@ -62,7 +64,9 @@ class CopyTarget {
   std::unique_ptr<engine::Handle> handle_;
   std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
   std::size_t withheld_deletions_ = 0;
-  const std::uint64_t marker_id_ = random_seed();
+  std::optional<TargetChoice> awaits_kept_;
+  std::vector<std::string> kept_;
+  const std::uint64_t marker_id_ = random_seed();  // also of its Copies
   std::filesystem::path marked_;
   std::function<void()> unless_source_;  // until the source has looked for the marker
   std::optional<std::string> seen_in_;

@@ -28,6 +28,10 @@ void CopyTargets::on_marker(const Marker& marker) {
   for (CopyTarget& target : targets_) target.on_marker(marker);
 }
 
+void CopyTargets::on_kept(const Kept& kept) {
+  for (CopyTarget& target : targets_) target.on_kept(kept);
+}
+
 void CopyTargets::stop(std::function<void()> done) {
   on_stopped_ = std::move(done);
   for (auto& [name, slot] : slots_) interrupt(slot);

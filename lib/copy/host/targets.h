@@ -25,6 +25,7 @@ class CopyTargets {
   void add(FetchJob job);
   void start(engine::Engine& engine, HostPort seeder);
   void on_marker(const Marker& marker);
+  void on_kept(const Kept& kept);
   // Calls `done` once the verified bytes are recorded.
   void stop(std::function<void()> done);
 

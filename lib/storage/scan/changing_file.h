@@ -21,7 +21,6 @@ struct ChangingFile {
     kGrowing,  // it grew throughout the watch
   };
   Activity activity = Activity::kNone;
-  std::string_view name;
   std::string_view head;  // its first bytes
   std::uint64_t size_bytes = 0;
   std::optional<VisibleWriter> writer = std::nullopt;
@@ -32,8 +31,10 @@ struct VersionTrust {
   // It does not replace a copy that is longer than this.
   std::optional<std::uint64_t> max_replaced_bytes = std::nullopt;
   enum class Warning : std::uint8_t { kNone, kIfShorter, kHalfSaved } warning = Warning::kNone;
-  // No file with its saved_extension() is deleted, since that may be the last whole version.
-  enum class Spares : std::uint8_t { kNothing, kAtItsDepth, kAnywhere } spares = Spares::kNothing;
+  // The files that are not deleted, since one of them may be its last whole version.
+  enum class Spares : std::uint8_t { kNothing, kItsExtension, kAll } spares = Spares::kNothing;
+  // A visible program writes it without appending, so it may only extend a copy.
+  enum class Writing : std::uint8_t { kNone, kText, kEmptyOrBinary } writing = Writing::kNone;
 
   bool operator==(const VersionTrust&) const = default;
 };
@@ -44,7 +45,5 @@ bool begins_like_text(std::string_view head);
 bool has_temporary_name(std::string_view path);
 // The extension that a file will have once it is saved: ".pt" for "a.pt.tmp". It may be empty.
 std::string saved_extension(std::string_view path);
-// The extension together with the depth of the path: "/*/*.csv" for "a/b.csv".
-std::string extension_at_depth(std::string_view path);
 
 }  // namespace p2p

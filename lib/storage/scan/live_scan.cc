@@ -5,6 +5,8 @@
 #include "base/transformed.h"
 #include "content/hash_chunks.h"
 #include "content/part.h"
+#include "content/repeats.h"
+#include "crypto/digest.h"
 #include "storage/files/folders.h"
 #include "storage/scan/scan_steps.h"
 
@@ -112,11 +114,16 @@ std::vector<WantedFile> LiveScan::choose_watched() const {
     if (age_of(i) < kRecentChange) recent.emplace_back(age_of(i), i);
   std::ranges::sort(recent);
 
+  std::optional<FileWriters> writers;
+  const auto may_be_open = [&](std::size_t i) {
+    if (!writers) writers.emplace();
+    return writers->has_inode(files_[i].stamp.inode);
+  };
   for (std::size_t snapshots = 0; const auto& [age, i] : recent) {
     const bool is_small = files_[i].stamp.size_bytes <= kMaxEarlySnapshotBytes;
     if (is_small && ++snapshots <= kMaxEarlySnapshots)
       wanted.push_back({i, true, Medium::kMemory});
-    else if (!is_small || age < kQuietTime + files_[i].stamp.clock_step())
+    else if (!is_small || age < kQuietTime + files_[i].stamp.clock_step() || may_be_open(i))
       wanted.push_back({i, true});
   }
   return wanted;
@@ -339,6 +346,28 @@ Result<Scan> LiveScan::revise(const HashJob& job,
 
   P2P_TRY(hash_until_consistent(drop(changed), job));
   return content();
+}
+
+Result<std::optional<Digest>> LiveScan::hash_start(std::size_t entry, std::uint64_t bytes) const {
+  const std::optional<Digest> none;
+  if (entry >= manifest_->entries.size() || bytes > manifest_->entries[entry].size_bytes)
+    return none;
+  P2P_ASSIGN(const auto reader, open_files());
+  const Layout layout = manifest_->layout();
+
+  Hasher hasher;
+  Bytes chunk;
+  for (std::uint64_t at = entry_offsets(*manifest_)[entry], end = at + bytes; at < end;) {
+    const ChunkIndex i = layout.chunk_at(at);
+    chunk.resize(layout.length_of(i));
+    if (!reader->read(i, 0, chunk) || chunk_digest(chunk) != manifest_->chunk_hashes[i])
+      return none;
+
+    const std::uint64_t length = std::min(end - at, layout.left_in_chunk(at));
+    hasher.update(ByteView(chunk).subspan(layout.within_chunk(at), length));
+    at += length;
+  }
+  return std::optional(hasher.finish());
 }
 
 Result<Scan> LiveScan::content() {

@@ -60,6 +60,9 @@ class LiveScan {
                       const std::map<std::string, std::uint64_t>& earlier_sizes = {});
   // The latest content again.
   Result<Scan> content();
+  // The hash of the first `bytes` of an entry in the latest content. Nothing if the entry is
+  // shorter, or has changed since.
+  Result<std::optional<Digest>> hash_start(std::size_t entry, std::uint64_t bytes) const;
   // `dropped`: some of files(), in their order.
   std::unique_ptr<LiveScan> retry(const std::vector<File>& dropped) const;
 

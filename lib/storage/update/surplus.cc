@@ -19,7 +19,6 @@
 #include "storage/download/target_folders.h"
 #include "storage/files/folders.h"
 #include "storage/files/placeholders.h"
-#include "storage/scan/changing_file.h"
 
 namespace p2p {
 namespace {
@@ -293,8 +292,7 @@ void spare_extensions(Surplus& surplus, const Manifest& manifest,
   if (extensions.empty()) return;
 
   const auto is_spared = [&](const std::string& file) {
-    return std::ranges::count(extensions, std::filesystem::path(file).extension().native()) > 0 ||
-           std::ranges::count(extensions, extension_at_depth(file)) > 0;
+    return std::ranges::count(extensions, std::filesystem::path(file).extension().native()) > 0;
   };
   std::set<std::string> spared;
   for (const std::string& path : surplus.all)

@@ -35,8 +35,8 @@ Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patte
 // Removes the paths that are not in `earlier`, which is sorted, and the folders above them.
 void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier);
 
-// Removes the files that have one of these extensions: ".pt", "", or an extension_at_depth(). A
-// folder that the content lacks stays whole if it holds such a file.
+// Removes the files that have one of these extensions, such as ".pt". A folder that the content
+// lacks stays whole if it holds such a file.
 void spare_extensions(Surplus& surplus, const Manifest& manifest,
                       const std::vector<std::string>& extensions);
 

@@ -303,8 +303,8 @@ void add_cp(CommandSpec& app, Run& run) {
              "If some files cannot be read, copy the rest, delete nothing, and exit with 8")
       ->group(FlagGroup::kSelection);
   add_own_option(*command, "--as-is", &options->as_is,
-                 "Copy a file that is open for writing as far as it is written, and withhold no "
-                 "deletion for it. This may replace or delete the last whole checkpoint")
+                 "Copy open files as far as they are written, withhold no deletion for them, and "
+                 "accept vanished files. This may replace or delete the last whole checkpoint")
       ->group(FlagGroup::kSelection);
   add_source_options(*command, options->source, "P2P_CP_");
   add_file_option(*command, "--cluster-key", options->cluster_key,

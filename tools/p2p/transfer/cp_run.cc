@@ -96,8 +96,8 @@ class CopyRun {
     copy::RemoteShell::Handlers handlers{
         [this, number] { coordinator_.on_activity(number, net::Loop::now()); },
         std::bind_front(&CopyRun::on_upload, this),
-        [=, this](unsigned version) {
-          coordinator_.on_ready(number, net::Loop::now(), version);
+        [=, this](const std::optional<copy::EarlierHost>& earlier) {
+          coordinator_.on_ready(number, net::Loop::now(), earlier);
           stop_if_finished();
         },
         [=, this](copy::Frame frame) {
