@@ -2,6 +2,8 @@
 #include "copy/live_source.h"
 
 #include <catch2/catch.hpp>
+#include <fstream>
+#include <thread>
 
 #include "crypto/digest.h"
 #include "tests/support/file_tree.h"
@@ -82,6 +84,7 @@ TEST_CASE_METHOD(ChangingFolder,
 }
 
 TEST_CASE_METHOD(ChangingFolder, "a file that vanishes before its retry withholds the deletions") {
+  job.as_is = GENERATE(false, true);
   first();
   rewrite_model();
   REQUIRE(live->revise({}));
@@ -90,7 +93,7 @@ TEST_CASE_METHOD(ChangingFolder, "a file that vanishes before its retry withhold
   const Round last = live->next().value().round;
   CHECK(last.kind == Kind::kWithheldDeletions);
   CHECK(last.vanished_bytes == kModelBytes);
-  CHECK(last.failure.empty());
+  CHECK(last.failure.empty() == job.as_is);
 }
 
 TEST_CASE_METHOD(ChangingFolder,
@@ -117,7 +120,38 @@ TEST_CASE_METHOD(ChangingFolder, "a single file that vanishes fails the copy") {
 
   const Round last = live->revise({}).value().round;
   CHECK(last.kind == Kind::kWithheldDeletions);
-  CHECK(last.failure == (job.is_one_of_several ? "" : job.path + " vanished"));
+  CHECK_THAT(last.failure, Catch::Contains(job.path) && Catch::EndsWith(" vanished"));
+}
+
+TEST_CASE_METHOD(ChangingFolder, "an open file keeps each copy with which it does not begin") {
+  const std::ofstream writer(folder / "model", std::ios::in | std::ios::out);
+  job.relays_copies = true;
+  const Round round = first().round;
+  REQUIRE(round.open_files.size() == 1);
+
+  const auto is_kept = [&](const std::string& copy) {
+    const OpenFile file{"model", round.open_files[0].entry, copy.size(),
+                        chunk_digest(bytes_of(copy)).hex()};
+    return !live->compare({.files = {file}}).value().files.empty();
+  };
+  CHECK_FALSE(is_kept("1"));
+  CHECK_FALSE(is_kept(std::string(kModelBytes, '1')));
+  CHECK(is_kept(std::string(kModelBytes - 1, '1') + '2'));
+  CHECK(is_kept(std::string(kModelBytes + 1, '1')));
+
+  const Round last = live->next().value().round;
+  CHECK(last.kind == Kind::kWithheldDeletions);
+  CHECK(last.deletions_stopped_by == (folder / "model").string());
+  CHECK(last.empty_or_binary == last.deletions_stopped_by);
+}
+
+TEST_CASE_METHOD(ChangingFolder, "an open file is found among more files than get snapshots") {
+  const std::ofstream writer(folder / "config", std::ios::in | std::ios::out);
+  std::this_thread::sleep_for(kQuietTime + std::chrono::milliseconds(100));
+  for (std::size_t i = 0; i < kMaxEarlySnapshots; ++i)
+    test::write_tree(folder, {{std::to_string(i), "x"}});
+  // A coordinator of 0.8.0 gets the guard that it knows.
+  CHECK(first().round.half_saved == FileSizes{{"config", 5}});
 }
 
 TEST_CASE_METHOD(ChangingFolder, "an excluded file that is being saved spares its predecessors") {

@@ -1,6 +1,10 @@
 #include "storage/update/permissions.h"
 
+#include <unistd.h>
+
 #include <catch2/catch.hpp>
+
+#include "storage/files/groups.h"
 
 using namespace p2p;
 
@@ -11,6 +15,7 @@ TEST_CASE("the permissions of an existing entry follow from the source and the p
   const PermissionRules mirror{kMirrorSource, Restore::kUnprivileged, kOwn};
   const PermissionRules mirror_owners{kMirrorSource, Restore::kAll, kOwn};
   const PermissionRules join{kJoinDestination, Restore::kUnprivileged, kOwn};
+  const PermissionRules matched{kJoinDestination, Restore::kUnprivileged, kOwn, {{kSource, kOwn}}};
   const PermissionRules below_top{kMirrorBelowTop, Restore::kAll, kOwn};
 
   struct Row {
@@ -23,7 +28,11 @@ TEST_CASE("the permissions of an existing entry follow from the source and the p
   };
   const Row rows[] = {
       {mirror, kFile, 0660, 0600, kSource, false, 0660, kNothing},
-      {mirror, kFile, 0660, 0600, kOwn, false, 0660, kNothing},
+      {matched, kFile, 0660, 0600, kOwn, false, 0660, kNothing},
+      {mirror, kFile, 0660, 0600, kOwn, false, 0600, kNothing},
+      {mirror, kFile, 0660, 0660, kOwn, false, 0660, kNothing},
+      {join, kTopFolder, 0750, 0700, kOwn, false, 0700, kNothing},
+      {matched, kTopFolder, 0750, 0700, kOwn, false, 0700, kClosedTop},
       {mirror, kFile, 0660, 0600, kOther, false, 0600, kForeignGroupOrAcl},
       {mirror, kFile, 0660, 0640, kOwn, true, 0640, kForeignGroupOrAcl},
       {mirror, kFile, 0664, 0600, kOther, false, 0644, kForeignGroupOrAcl},
@@ -83,4 +92,11 @@ TEST_CASE("a kept top folder takes only the user attributes of its source") {
   const Permissions got = permissions_for(source, {ExistingEntry::Kind::kTopFolder, top},
                                           {kMirrorBelowTop, Restore::kAll});
   CHECK(got.metadata.xattrs == std::vector<Xattr>{{"trusted.b", "old"}, {"user.a", "new"}});
+}
+
+TEST_CASE("a group without a name is matched by its number") {
+  CHECK(match_own_groups({}).at(getegid()) == getegid());
+  CHECK(match_own_groups({{getegid(), ""}}).at(getegid()) == getegid());
+  CHECK_FALSE(match_own_groups({{4'000'000'000, "no such group"}}).contains(4'000'000'000));
+  CHECK(with_group_as_others(02774) == 02744);
 }

@@ -17,9 +17,21 @@ of       the class of commands.py whose steps the function gets, as an instance;
 """
 
 from tests.upgrade.breaks import Correction
+from tests.upgrade.commands import Copy
 
 CORRECTIONS = []
 
 
 def correction(**fields):
     return lambda function: CORRECTIONS.append(Correction(function, **fields))
+
+
+@correction(step="if a copy needs the permissions of a group that you are not in there",
+            gain="no access for another group than the source's", of=Copy)
+def another_group_gets_no_more_than_others(copy):
+    modes = [run["facts"].get(f"mode {copy.path}") for run in (copy.old, copy.new)]
+    if copy.kind != "mode" or None in modes or copy.has("--same-owner"):
+        return False
+    old, new = (int(mode, 8) for mode in modes)
+    has_other_group = copy.new["facts"].get(f"group {copy.path}") != copy.new["facts"].get(f"group {copy.source}")
+    return has_other_group and new & ~0o70 == old & ~0o70 and new & ~old == 0 and old & (old & 0o7) << 3 & ~new == 0

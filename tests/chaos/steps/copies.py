@@ -1,5 +1,6 @@
 """`p2p cp` to three hosts, whose shells run on this machine. They keep one target across all steps."""
 
+import contextlib
 import os
 import threading
 
@@ -86,17 +87,18 @@ def copy_a_running_job(world, host, item, update):
 def copy_during_a_save(world, host, item, text):
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item])
-    earlier = {"step1/state.saved": b"whole", "step1/config": b"its settings"}
-    write_tree(root / "a/run", earlier | {"stale.other": b""})
+    earlier = {"step1/state.saved": b"whole", "stale.other": b"", "last.saved": b"short, but whole"}
+    write_tree(root / "a/run", earlier)
     (root / "bin").mkdir()
     (root / "bin/p2p").symlink_to(host.binary["path"])
 
-    with open(source / "step2.saved.tmp", "wb", buffering=0) as file:
+    with open(source / "step2.saved.tmp", "wb", buffering=0) as file, open(source / "last.saved", "wb", buffering=0) as rewritten:
         file.write(fragment := (b"row\n" if text == "yes" else b"row\0") * 2000)
+        rewritten.write(fragment)
         process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--update", "--delete")
 
     found = files_at(root / "a/run")
-    check(earlier.items() <= found.items(), DESTROYS, "cp deleted the last whole checkpoint", process)
+    check(earlier.items() <= found.items(), DESTROYS, "cp deleted or replaced the last whole checkpoint", process)
     check(found == CONTENTS[item] | earlier | {"step2.saved.tmp": fragment}, BYTES, "a half saved file has cost other files", process)
     check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)
 
@@ -135,3 +137,24 @@ def copy_without_an_unreadable_file(world, host, item, overwrite):
     check(earlier.items() <= found.items(), DESTROYS, "cp deleted files although it has skipped one", process)
     check(found == files | earlier, BYTES, "an unreadable file has cost other files", process)
     check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that skipped a file", process)
+
+
+@step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
+def copy_files_of_another_group(world, host, item, overwrite):
+    root = world.new_path(host.folder)
+    write_tree(source := root / "run", CONTENTS[item] | {"team/notes": b"for the team"})
+    write_tree(root / "a", OWN)
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+    for path, mode in (("team", 0o750), ("team/notes", 0o660)):
+        (source / path).chmod(mode)
+        with contextlib.suppress(OSError):  # a user namespace may have only one group
+            os.chown(source / path, -1, 3000)
+
+    for flags in ([], ["--overwrite" if overwrite == "yes" else "--update"]):
+        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", *flags)
+        check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp for another group", process)
+        for path in ("team", "team/notes"):
+            original, copy = (source / path).stat(), (root / "a/run" / path).stat()
+            allowed = original.st_mode if copy.st_gid == original.st_gid else original.st_mode & ~0o70
+            check(copy.st_mode == allowed, BYTES, "a copy is open to another group than its source", process)

@@ -5,6 +5,7 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import time
 import unittest
 
 from tests.e2e.folders.archives import USER, Archives, HostOf, needs_root
@@ -29,7 +30,7 @@ class Colleagues(Archives):
             self.random_file(f"set/{name}", 1000)
 
     def user(self, number, groups=(PROJECT,)):
-        host = HostOf(self, str(number), {"user": number, "group": EVERYONE, "extra_groups": groups, "umask": 0o002})
+        host = HostOf(self, "-".join(map(str, (number, *groups))), {"user": number, "group": EVERYONE, "extra_groups": groups, "umask": 0o002})
         host.env |= {"PATH": f"{pathlib.Path(self.shared_binary).parent}:{os.defpath}", "HOME": str(host.folder)}
         return host
 
@@ -48,30 +49,63 @@ class Colleagues(Archives):
 class Groups(Colleagues):
     def setUp(self):
         super().setUp()
-        self.shell(f"chown -R 4001:{PROJECT} set; chmod -R g+w,o= set; chmod g+s set set/raw")
+        self.shell(f"chown -R 4001:{PROJECT} set; chmod -R g=u,o= set; chmod g+s set set/raw")
 
     def groups(self, top=None):
         return {path.stat().st_gid for path in (top or self.copy, *(top or self.copy).rglob("*"))}
 
-    def test_a_project_folder_keeps_its_group(self):
-        for flags in ((), ("--update",), ("--overwrite",)):
-            self.cp(self.ann, *flags)
-            self.assertEqual((self.groups(), self.copy.stat().st_mode & 0o7777), ({PROJECT}, 0o2770))
-            self.shell("mkdir $(mktemp -up set); date +%N >set/labels")
+    def modes(self):
+        return {path.stat().st_mode & 0o777 for path in (self.copy, *self.copy.rglob("*"))}
 
-    def test_a_project_folder_within_another_keeps_it_too(self):
-        self.source.chmod(0o755)
-        for flags in ((), ("--update",)):
-            self.cp(self.ann, *flags)
-            self.assertEqual((self.groups(self.copy / "raw"), self.groups(self.copy / "labels")), ({PROJECT}, {EVERYONE}))
-            shutil.rmtree(self.copy / "raw")
+    def check_nights(self, copy, group, modes):
+        """Each run after the first finds a new folder, a new file and a changed one."""
+        shutil.rmtree(self.copy, ignore_errors=True)
+        for flags in ((), ("--update",), ("--overwrite",), ("--update",)):
+            copy(*flags)
+            self.assertEqual((self.groups(), self.modes()), ({group}, modes), flags)
+            self.shell("new=$(mktemp -up set); cp -a set/raw $new; cp -a set/labels $new.txt; date +%N >set/labels")
 
-    def test_other_copies_get_the_usual_group(self):
-        for script, group in (("chmod 2775 set set/raw", EVERYONE), ("chmod 00770 set set/raw", EVERYONE),
-                              ("chmod 2770 set; chgrp 4300 out; chmod g+s out", 4300)):
-            self.shell(f"rm -rf out/set; {script}")
-            self.cp(self.ann)
-            self.assertEqual(self.groups(), {group}, script)
+    def test_new_entries_keep_their_group(self):
+        for script in ("true", "chmod -R g-s set"):
+            self.shell(script)
+            self.check_nights(lambda *flags: self.cp(self.ann, *flags), PROJECT, {0o770, 0o660})
+
+    def test_another_group_gets_no_more_than_others(self):
+        outsider = self.user(4001, groups=())
+        self.check_nights(lambda *flags: self.cp(outsider, *flags), EVERYONE, {0o700, 0o600})
+        self.cp(outsider, "--update")
+        self.assertRegex(self.cp(outsider, "--update"), r"\A[^\n]* is up to date on 1 host\Z")
+
+    def test_the_copy_of_a_setgid_folder_opens_no_later_file_to_the_primary_group(self):
+        self.shell("chmod o=rx set set/raw")
+        outsider = self.user(4001, groups=())
+        self.check_nights(lambda *flags: self.cp(outsider, *flags), EVERYONE, {0o755, 0o600})
+
+    def test_a_setgid_parent_gives_its_group_with_the_modes_of_the_source(self):
+        self.shell("chgrp 4300 out; chmod g+s out")
+        member = self.user(4001, groups=(4300,))
+        self.check_nights(lambda *flags: self.cp(member, *flags), 4300, {0o770, 0o660})
+
+    def test_an_archive_follows_the_same_rule(self):
+        for host, group, modes in ((self.bob, PROJECT, {0o770, 0o660}), (self.user(4003, groups=()), EVERYONE, {0o700, 0o600})):
+            def fetch(*flags):
+                _, link = self.serve_archive(self.source)
+                host.run("fetch", link, "-o", self.copy, *flags)
+                host.run("verify", link, self.copy)
+                self.stop_seeder()
+
+            self.check_nights(fetch, group, modes)
+
+    def test_an_outsider_reads_nothing_while_the_copy_arrives(self):
+        self.shell(f"chmod -R g-s set; yes secret | head -c 2M >set/raw/scan; mkdir -m 777 {self.copy}; chown 4001 {self.copy}")
+        for flags in (("--update",), ("--overwrite",), ()):
+            process = self.ann.start("cp", self.source, f"node:{self.out}/", "--rsh", SHELL, "--up-limit", "2MB/s", *flags)
+            while process.process.poll() is None:
+                found = subprocess.run(["grep", "-rlsF", "secret", self.out], capture_output=True, user=4003, group=EVERYONE, extra_groups=())
+                self.assertEqual(found.stdout, b"")
+                time.sleep(0.02)
+            self.assertEqual(process.wait(), OK, process.error_text())
+            self.shell("yes secret $(date +%N) | head -c 2M >set/raw/scan" + "; rm -r out/set" * ("--overwrite" in flags))
 
     def test_the_group_goes_by_its_name_on_the_host(self):
         self.shell("chgrp -R daemon set; printf 'daemon:x:4500:\\nother:x:1:\\n' >group")

@@ -96,7 +96,11 @@ class Changes(Jobs):
         self.assertEqual((results["b"]["ok"], (self.hosts / "a/model/a.ckpt").read_bytes() == before), (True, True))
 
     def test_a_vanished_file_is_left_out_and_nothing_is_deleted(self):
-        self.copy_with_change(self.checkpoint.unlink, "model", "a,b:", "--update", "--delete")
+        results = self.copy_with_change(self.checkpoint.unlink, "model", "c:", late="c", code=CORRUPT)
+        self.assertIn("model/a.ckpt, which vanished", results["c"]["message"])
+        self.assert_same(self.source, self.hosts / "c/model")
+        self.random_file("model/a.ckpt", 2 * MIB)
+        self.copy_with_change(self.checkpoint.unlink, "model", "a,b:", "--update", "--delete", "--as-is")
         self.assertIn("leaving out model/a.ckpt", self.process.error_text())
         self.assertEqual(self.process.json_lines()[-1]["bytes"], sum(path.stat().st_size for path in files_in(self.source) if not path.is_symlink()))
         self.assert_same(self.source, self.hosts / "a/model")
@@ -107,13 +111,15 @@ class Changes(Jobs):
             (self.source / "sub/token").write_text(flags[0])
             results = self.copy_with_change(lambda: self.checkpoint.rename(self.source / kept.name), "model", "a,b:", *flags, code=CORRUPT)
             self.assertIn("withheld 1 deletion", results["a"]["message"])
-            self.assertEqual((kept.exists(), results["b"]["ok"], (kept.parent / "sub/token").read_text()), (True, True, flags[0]))
+            self.assertEqual((kept.exists(), results["b"]["ok"], (kept.parent / "sub/token").read_text()), (True, False, flags[0]))
             (self.source / kept.name).unlink()
 
-    def test_a_vanished_source_fails_the_copy_only_if_it_is_the_only_one(self):
-        self.copy_with_change(self.checkpoint.unlink, self.checkpoint, "model/sub", "a:dir")
-        self.assertEqual(os.listdir(self.hosts / "a/dir"), ["sub"])
-        self.copy_with_change((self.source / "weights").unlink, "model/weights", "a:dir", code=CORRUPT)
+    def test_as_is_accepts_a_vanished_source_unless_it_is_the_only_one(self):
+        for folder, flags, code in (("one", [], CORRUPT), ("two", ["--as-is"], OK)):
+            self.random_file("model/a.ckpt", 2 * MIB)
+            self.copy_with_change(self.checkpoint.unlink, self.checkpoint, "model/sub", f"a:{folder}", *flags, code=code)
+            self.assertEqual(os.listdir(self.hosts / "a" / folder), ["sub"])
+        self.copy_with_change((self.source / "weights").unlink, "model/weights", "a:dir", "--as-is", code=CORRUPT)
 
     def test_a_change_in_the_middle_keeps_the_data_that_has_arrived(self):
         for flags in ([], ["--overwrite"], ["--update"]):
@@ -160,11 +166,12 @@ class Writers(Jobs):
         for host in "bc":
             self.assert_same(self.source, self.hosts / host / "model")
 
-    def test_a_half_saved_file_replaces_no_longer_copy_but_a_restarted_log_does(self):
+    def test_a_half_saved_file_replaces_no_longer_copy_but_a_restarted_appended_log_does(self):
         (log := self.source / "train.log").write_text("step\n" * 100)
         self.cp("model", "a:")
         copy, whole = self.hosts / "a/model", self.checkpoint.read_bytes()
-        with open(self.checkpoint, "wb", buffering=0) as file, open(log, "wb", buffering=0) as restarted:
+        with open(self.checkpoint, "wb", buffering=0) as file, open(log, "ab", buffering=0) as restarted:
+            restarted.truncate(0)
             file.write(bytes(MIB))
             restarted.write(b"start\n")
             for arguments in (["model", "a:", "--overwrite"], [self.checkpoint, "a:model/", "--update"]):
@@ -198,7 +205,7 @@ class Writers(Jobs):
         with open(self.checkpoint, "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
             mapped.write(b"the page is dirty from now on")
             time.sleep(0.05)
-            self.copy_with_change(lambda: mapped.write(b"and the times stay"), "model", "a:")
+            self.copy_with_change(lambda: mapped.write(b"and the times stay"), "model", "a:", code=CORRUPT)
         self.assert_same(self.source, self.hosts / "a/model")
 
 
@@ -211,26 +218,47 @@ def growing(path, mode, block, first=1):
 
 
 class GoodCopies(Jobs):
-    def test_a_half_written_export_replaces_no_longer_copy(self):
-        whole, copy = b"1,old\n" * MIB, self.hosts / "a/model"
-        for name in ("export.csv", "job.out"):
-            (self.source / name).write_bytes(whole)
+    def test_a_half_saved_checkpoint_replaces_no_copy_of_any_length(self):
         self.cp("model", "a:")
-        with growing(self.source / "export.csv", "wb", b"2,new\n"), growing(self.source / "job.out", "wb", b"step\n"):
-            self.assertIn("except model/export.csv,", self.cp("model", "a:", "--update", code=CORRUPT)["a"]["message"])
-        self.assertTrue((copy / "export.csv").read_bytes() == whole)
-        self.assertTrue((copy / "job.out").read_text().startswith("step"))
-        self.assertRegex(self.process.error_text(), "a shorter version .*model/job.out")
+        copy, whole = self.hosts / "a/model/a.ckpt", self.checkpoint.read_bytes()
+        for length in (len(whole), len(whole) + MIB):
+            with open(self.checkpoint, "wb", buffering=0) as file:
+                file.write(whole[:-1] + bytes([whole[-1] ^ 1]))
+                file.truncate(length)
+                for arguments in (["model", "a,b:", "--update"], ["model", "a:", "--overwrite"], [self.checkpoint, "a:model/", "--overwrite"]):
+                    (self.source / "sub/token").write_text(arguments[1])
+                    self.assertRegex(self.cp(*arguments, code=CORRUPT)["a"]["message"], "kept the earlier copy of (model/)?a.ckpt")
+                    self.assertTrue(copy.read_bytes() == whole)
+            self.assertEqual((copy.parent / "sub/token").read_text(), "a:")
+        self.cp("model", "a,b:", "--update")
+        self.assert_same(self.source, copy.parent)
 
-    def test_a_half_saved_checkpoint_spares_the_earlier_ones(self):
+    def test_open_text_extends_its_copy_on_each_host_that_has_its_start(self):
+        for host, text in (("a", "1,new\n" * 50_000), ("b", "1,old\n"), ("c", "")):
+            self.random_file(f"hosts/{host}/model/job.log", 0).write_text(text)
+        with growing(self.source / "job.log", "wb", b"1,new\n", first=60_000):
+            results = self.cp("model", "a,b,c,d:", "--update", "--delete", code=CORRUPT)
+        self.assertEqual([host for host, each in results.items() if not each["ok"]], ["b"])
+        self.assertEqual((self.hosts / "b/model/job.log").read_text(), "1,old\n")
+        for host in "acd":
+            self.assertRegex((self.hosts / host / "model/job.log").read_text(), r"\A(1,new\n){60000,}\Z")
+
+    def test_an_empty_or_binary_open_file_fails_a_new_copy_too(self):
+        for host, data in (("a", b""), ("b", bytes(10))):
+            with open(self.checkpoint, "wb", buffering=0) as file:
+                file.write(data)
+                self.assertRegex(self.cp("model", f"{host}:", code=CORRUPT)[host]["message"], "empty or binary.*model/a.ckpt")
+                self.cp("model", f"{host}:excluded", "--exclude", "*.ckpt")
+            self.assert_same(self.source, self.hosts / host / "model")
+
+    def test_a_half_saved_checkpoint_stops_all_deletions(self):
         for flags in (["--update", "--delete"], ["--overwrite"]):
             kept = [self.random_file(f"hosts/a/model/{path}", 10) for path in ("1.pt", "step0/a.pt", "step0/config")]
             gone = [self.random_file(f"hosts/{host}/model/old.bin", 10) for host in "ab"]
             with growing(self.source / "2.pt.tmp", "wb", bytes(5000)), growing(self.source / "events.bin", "ab", bytes(5000)):
                 results = self.cp("model", "a,b:", *flags, code=CORRUPT)
-            self.assertIn("withheld 4 deletions", results["a"]["message"])
-            self.assertTrue(results["b"]["ok"])
-            self.assertEqual([path for path in kept + gone if path.exists()], kept)
+            self.assertRegex(results["a"]["message"], "withheld 5 deletions, since a program is writing model/2.pt.tmp ")
+            self.assertEqual([path for path in kept + gone if not path.exists()], [])
 
             (self.source / "2.pt.tmp").rename(self.source / "2.pt")
             self.cp("model", "a,b:", *flags)
@@ -249,24 +277,31 @@ class GoodCopies(Jobs):
             self.assertFalse(last.exists())
             whole.unlink()
 
-    def test_redirected_output_spares_no_old_checkpoint(self):
-        old = self.random_file("hosts/a/model/step1/merges.txt", 10)
-        with growing(self.source / "log.txt", "wb", b"step\n", first=1000):
-            self.cp("model", "a:", "--update", "--delete")
-        self.assertFalse(old.parent.exists())
+    def test_stderr_stops_no_deletion_but_only_extends_its_copy(self):
+        log, copy = self.source / "log.txt", self.hosts / "a/model/log.txt"
+        for flags, text, code in ((["--update", "--delete"], "first\n", OK), (["--overwrite"], "first\nmore\n", OK),
+                                  (["--overwrite"], "a second run\n", CORRUPT)):
+            old = self.random_file("hosts/a/model/step1/merges.txt", 10)
+            log.write_text(text)
+            with open(log, "r+b") as file:
+                job = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=file, stderr=file)
+            with job:
+                self.cp("model", "a:", *flags, code=code)
+            self.assertFalse(old.parent.exists())
+            self.assertEqual(copy.read_text() == text, code == OK)
 
-    def test_a_dry_run_lists_each_change_once_and_warns_of_spared_files(self):
+    def test_a_dry_run_lists_each_change_once_and_warns_of_withheld_deletions(self):
         self.cp("model", "a:")
-        kept, gone = (self.random_file(f"hosts/a/model/{name}", 10) for name in ("1.csv", "old.bin"))
+        kept = self.random_file("hosts/a/model/old.bin", 10)
         flags = ("--update", "--delete", "--exclude", "*.bak")
-        with growing(self.source / "2.csv", "wb", b"1,2\n", first=2000):
+        with growing(self.source / "2.csv", "wb", b"1,2\n"):
             self.cp("model", "a:", *flags, "--dry-run")
             changes = [(line["change"], line["path"]) for line in self.process.json_lines() if line["event"] == "change"]
-            self.assertCountEqual(changes, [("metadata", "./"), ("add", "2.csv"), ("delete", "old.bin")])
-            self.assertRegex(self.process.error_text(), r"would withhold 1 deletion, .*/\*\.csv")
-            self.assertIn("/*.csv", self.cp("model", "a:", *flags, code=CORRUPT)["a"]["message"])
+            self.assertCountEqual(changes, [("metadata", "./"), ("add", "2.csv")])
+            self.assertRegex(self.process.error_text(), "would withhold 1 deletion, .*model/2.csv")
+            self.assertIn("model/2.csv", self.cp("model", "a:", *flags, code=CORRUPT)["a"]["message"])
         self.assertNotIn("nothing in model matches", self.process.error_text())
-        self.assertEqual((kept.exists(), gone.exists()), (True, False))
+        self.assertTrue(kept.exists())
 
     def test_a_rotated_log_and_an_idle_open_file_arrive(self):
         (log := self.source / "access").write_text("GET\n" * 100)
@@ -323,7 +358,7 @@ class AsIs(Jobs):
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(whole := b"1,old\n" * MIB)
             with growing(metrics, "wb", b"2,new\n", first=1000):
-                self.assertRegex(self.said("model", "a:", flag, code=CORRUPT), f"except model/metrics.csv, .*{self.ADVICE}")
+                self.assertRegex(self.said("model", "a:", flag, code=CORRUPT), f"earlier copy of model/metrics.csv, .*{self.ADVICE}")
                 self.assertTrue(copy.read_bytes() == whole)
                 self.assertRegex(self.said("model", "a:", flag, "--as-is"), "warning: .*model/metrics.csv")
             self.assertRegex(copy.read_text(), r"\A(2,new\n){1000,}\Z")

@@ -191,8 +191,9 @@ class BesideRsyncWithAWriter(Copies):
         first, second, theirs = ({str(each.relative_to(copy)): each.read_bytes() for each in copy.rglob("*") if each.is_file()} for copy in copies)
         story = f"cp {flags}\n{process.error_text()}"
 
-        is_withheld = deletes and "vanished during the copy" in story
-        self.assertEqual(process.wait(), CORRUPT if is_withheld else OK, story)
+        has_vanished = "vanished during the copy" in story
+        is_withheld = deletes and has_vanished
+        self.assertEqual(process.wait(), CORRUPT if has_vanished else OK, story)
         self.assertEqual("surplus" in first.keys() | second.keys(), is_withheld or "surplus" in theirs, story)
         self.assertLessEqual((theirs.keys() | writer.habits.keys()) - writer.removed, first.keys() & second.keys(), story)
         for path in first.keys() - {"surplus"}:
@@ -230,7 +231,8 @@ class BesideRsyncWithOpenFiles(Copies):
 
         after, wanted, story = files_in(ours), files_in(theirs), f"{habits} {line!r} {flags}\n{process.error_text()}"
         lost_by_rsync = {path for path in habits if not wanted.get(path, "").startswith(whole)}
-        self.assertEqual(process.wait(), CORRUPT if lost_by_rsync else OK, story)
+        has_half_binary = "\0" in line and set(habits.values()) != {"append"}
+        self.assertEqual(process.wait(), CORRUPT if lost_by_rsync or has_half_binary else OK, story)
         self.assertEqual(after.keys(), wanted.keys() | lost_by_rsync, story)
         for path, text in after.items():
             self.assertTrue(text == whole if path in lost_by_rsync else wanted[path].startswith(text), f"{path}\n{story}")

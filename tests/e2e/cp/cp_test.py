@@ -471,13 +471,23 @@ class Permissions(Copies):
         self.assertIn("other modes or owners", self.cp("model", "a:", "--same-owner", code=EXISTS)["a"]["message"])
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
-    def test_a_new_file_gets_the_group_of_a_setgid_folder_and_others_a_warning(self):
+    def test_a_new_file_gets_the_group_of_a_setgid_folder(self):
         os.chown(self.source / "sub", -1, 3000)
         (self.source / "sub").chmod(0o2770)
-        self.assertNotIn("only their group", self.said("model", "a:", "--same-owner"))
-        self.random_file("model/sub/new", 10)
-        self.assertIn("only their group", self.said("model", "a:", "--update"))
-        self.assertEqual((self.hosts / "a/model/sub/new").stat().st_gid, 3000)
+        self.cp("model", "a:", "--same-owner")
+        self.random_file("model/sub/new", 10).chmod(0o660)
+        self.cp("model", "a:", "--update")
+        status = (self.hosts / "a/model/sub/new").stat()
+        self.assertEqual((status.st_gid, status.st_mode & 0o777), (3000, 0o660))
+
+    def test_overwriting_with_a_link_opens_no_top_folder(self):
+        (self.source / "sub/token").chmod(0o644)
+        _, link = self.seed(self.source)
+        (top := self.hosts / "a/model").mkdir(parents=True)
+        top.chmod(0o711)
+        self.cp(link, "a:", "--overwrite")
+        self.assert_same(self.source, top)
+        self.assertEqual(top.stat().st_mode & 0o777, 0o711)
 
     def test_opening_a_private_inner_folder_gets_a_warning(self):
         self.cp("model", "a:")
@@ -975,10 +985,40 @@ class BesideLastRelease(WithLastRelease, Copies):
         self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [], "cp has sent its own binary")
         self.assertNotIn("warning", self.process.error_text())
 
-    def test_a_host_with_the_last_release_needs_no_upload(self):
+    def test_a_host_with_the_last_release_gets_this_binary_if_it_can_run_it(self):
         self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
         self.cp(self.source, f"{OLD}:")
-        self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [])
+        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+
+    def test_the_last_release_replaces_no_copy_by_an_open_file(self):
+        self.use_own_p2p(OLD)
+        self.cp("model", f"{OLD}:")
+        whole = (self.source / "weights").read_bytes()
+        with open(self.source / "weights", "r+b", buffering=0) as file:
+            file.write(bytes(10))
+            results = self.cp("model", f"{OLD},b:", "--update", code=FAILED)
+            self.assertRegex(results[OLD]["message"], "0.8.0, which could replace a whole copy of weights.*--as-is")
+            self.assertRegex(self.said(f"{OLD}:{self.source}", "back", code=FAILED), "0.8.0, which cannot tell whether weights is half")
+        self.assertTrue((self.hosts / OLD / "model/weights").read_bytes() == whole)
+        self.assert_same(self.source, self.hosts / "b/model")
+
+    def test_the_last_release_keeps_a_longer_copy_with_hosts_of_this_one(self):
+        self.use_own_p2p(NEW)
+        self.cp("model", f"{NEW}:")
+        with open(self.source / "weights", "wb", buffering=0) as file, self.by(OLD):
+            file.write(bytes(10))
+            for source in ("model", f"{NEW}:{self.source}"):
+                self.cp(source, f"{NEW}:", "--update", code=CORRUPT)
+        self.assertEqual((self.hosts / NEW / "model/weights").stat().st_size, 3 * MIB)
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_the_last_release_gives_no_group_permissions_to_another_group(self):
+        self.use_own_p2p(OLD)
+        (self.source / "weights").chmod(0o640)
+        self.cp("model", f"{OLD}:own")
+        os.chown(self.source / "weights", -1, 3000)
+        self.assertIn("to another group; upgrade p2p there", self.cp("model", f"{OLD}:other", code=FAILED)[OLD]["message"])
+        self.assertFalse((self.hosts / OLD / "other").exists())
 
     def test_as_is_works_with_the_last_release_on_either_side(self):
         self.use_own_p2p(OLD)
