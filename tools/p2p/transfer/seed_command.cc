@@ -132,8 +132,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   return local;
 }
 
-Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
-                      engine::SeedRequest& request) {
+Status adapt_to_agent(const SeedOptions& options, engine::SeedRequest& request) {
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   request.is_transient =
       stays_in_foreground(options) || options.wants_copies() || options.is_release;
@@ -154,7 +153,7 @@ Result<Seeding> seed_in_place(const SeedOptions& options,
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   P2P_ASSIGN(engine::SeedRequest request, seed_request(options, how));
   std::unique_ptr<engine::LocalEngine> own;
-  if (agent) P2P_TRY(adapt_to_agent(*agent, options, request));
+  if (agent) P2P_TRY(adapt_to_agent(options, request));
   if (!agent) P2P_SET(own, start_seeder(run->callee().loop, options, request));
 
   const Status seeded = run->seed(std::move(own), request,
