@@ -66,6 +66,9 @@ class TreeUpdates:
     def serve(self, tree, version, cuts):
         self.publisher.env["P2P_CHUNKING"] = cuts
         source = write_tree(tree.nodes, self.folder / version / "tree")
+        if "group" in self.host.options:  # another group would get no more than others
+            for path in snapshot(source):
+                os.chown(source / path, -1, self.host.options["group"], follow_symlinks=False)
         return source, (self.serve_archive if self.is_archive else self.serve_link)(source)[1]
 
     def assert_copy(self, source, target, has_extras):
