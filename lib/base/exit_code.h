@@ -20,6 +20,7 @@ enum ExitCode : int {
   kRolloutFailed = 10,
   kTimedOut = 11,
   kSuperseded = 12,
+  kHostsFailed = 13,
   kInterrupted = 130,
 };
 
@@ -46,6 +47,8 @@ inline constexpr ExitMeaning kExitMeanings[] = {
      "`--wait`: the release failed on its canaries or on other hosts"},
     {kTimedOut, "timeout", "`--wait`: the rollout did not finish within `--timeout`"},
     {kSuperseded, "superseded", "`--wait`: a later release was published first"},
+    {kHostsFailed, "hosts_failed",
+     "`--wait`: the release is rolled out, but more hosts failed than `--max-failed` allows"},
     {kInterrupted, "interrupted", "interrupted"},
 };
 

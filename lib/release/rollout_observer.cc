@@ -109,6 +109,10 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   } else {
     judge_fleet(progress, tally, missing_hosts(progress, poll, unix_time), now);
   }
+  if (progress.outcome == Outcome::kRolledOut) {
+    if (!rolled_out_at_) rolled_out_at_ = now;
+    progress.awaits_retry = progress.troubled > 0 && now - *rolled_out_at_ < kFirstRetryWait;
+  }
   if (progress.outcome == Outcome::kFailed && tally.has_failed) {
     progress.release.apply(ReleaseEvent::kFailed);
     // An outage looks the same, so only a rollback ends a release that most hosts have run healthy.
@@ -132,7 +136,9 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
     const auto earlier =
         report.is_starting ? before_renumbering(release_, releases_, report) : std::nullopt;
     const HostStanding standing = fleet_.standing(host, earlier ? *earlier : release_, now);
-    if (standing == kGone || (!earlier && is_unresponsive(host, now)))
+    const bool is_down = standing == kGone || (!earlier && is_unresponsive(host, now));
+    if (is_down || !fleet_.is_live(host, now)) progress.silent.insert(report.host);
+    if (is_down)
       progress.down.push_back(report);
     else if (standing == kTroubled || standing == kFailed || standing == kEvidence)
       progress.failed.push_back(as_failed(report));

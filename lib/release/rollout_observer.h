@@ -2,12 +2,16 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "release/fleet_view.h"
 
 namespace p2p {
+
+// Covers a follower's first retry, and its report.
+inline constexpr Duration kFirstRetryWait = std::chrono::seconds(15);
 
 struct RolloutProgress {
   enum class Outcome { kRunning, kRolledOut, kFailed, kSuperseded };
@@ -20,6 +24,9 @@ struct RolloutProgress {
   std::size_t current = 0;
   std::vector<HostReport> failed, pending, down;  // the other hosts
   std::size_t troubled = 0;  // those of `failed` that are HostStanding::kTroubled
+  std::set<HostId> silent;   // the other hosts that are not up, whatever they have last reported
+  // Once it is rolled out: a host has only just failed, and its first retry is still to come.
+  bool awaits_retry = false;
   // In the canary stage: its length, and how much of it the running canaries have completed.
   std::optional<std::uint32_t> bake_seconds;
   std::uint32_t healthy_seconds = 0;
@@ -55,6 +62,7 @@ class RolloutObserver {
   Time started_;
   Time last_poll_;
   Time settled_at_;  // when the hosts of a restarted owner are back
+  std::optional<Time> rolled_out_at_;
 };
 
 }  // namespace p2p

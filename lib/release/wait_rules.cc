@@ -2,11 +2,17 @@
 
 #include <algorithm>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
 
 namespace p2p {
 namespace {
+
+std::size_t count_up(const std::vector<HostReport>& hosts, const RolloutProgress& progress) {
+  return static_cast<std::size_t>(std::ranges::count_if(
+      hosts, [&](const HostReport& host) { return !progress.silent.contains(host.host); }));
+}
 
 bool were_failed_hosts_unhealthy_before(const RolloutProgress& progress) {
   if (progress.failed.empty()) return false;
@@ -34,6 +40,22 @@ std::string advice_on_failed_rollback(const RolloutProgress& progress) {
 
 }  // namespace
 
+Result<Tolerance> Tolerance::parse(const std::string& text) {
+  Tolerance tolerance;
+  const bool is_valid = text.ends_with('%')
+                            ? absl::SimpleAtod(text.substr(0, text.size() - 1), &tolerance.percent)
+                            : absl::SimpleAtoi(text, &tolerance.hosts);
+  if (is_valid && tolerance.percent >= 0 && tolerance.percent <= 100) return tolerance;
+  return usage_error("--max-failed takes a number of hosts, or a percentage from 0% to 100%, not '",
+                     text, "'");
+}
+
+bool Tolerance::is_exceeded(const RolloutProgress& progress) const {
+  const std::size_t failed = count_up(progress.failed, progress);
+  const std::size_t up = progress.current + failed + count_up(progress.pending, progress);
+  return failed > hosts && static_cast<double>(100 * failed) > percent * static_cast<double>(up);
+}
+
 Time WaitOptions::deadline(Time start, const Release& release) const {
   if (timeout_seconds)
     return *timeout_seconds == 0 ? kNever : start + from_seconds(*timeout_seconds);
@@ -44,9 +66,16 @@ Time WaitOptions::deadline(Time start, const Release& release) const {
              UINT32_MAX));
 }
 
-WaitEnding ending_of(RolloutProgress::Outcome outcome) {
-  switch (outcome) {
+bool has_ended(const RolloutProgress& progress, const Tolerance& tolerance) {
+  if (progress.awaits_retry && tolerance.is_exceeded(progress)) return false;
+  return progress.outcome != RolloutProgress::Outcome::kRunning;
+}
+
+WaitEnding ending_of(const RolloutProgress& progress, const Tolerance& tolerance) {
+  switch (progress.outcome) {
     case RolloutProgress::Outcome::kRolledOut:
+      if (tolerance.is_exceeded(progress))
+        return {kHostsFailed, "hosts_failed", "is rolled out, but some hosts have failed"};
       return {kOk, "rolled_out", "is rolled out"};
     case RolloutProgress::Outcome::kFailed:
       return {kRolloutFailed, "failed", "has failed"};
@@ -68,14 +97,18 @@ std::vector<HostReport> late_hosts(const RolloutProgress& progress) {
   return late;
 }
 
-std::string closing_text(const std::string& name, const RolloutProgress& progress) {
-  const WaitEnding ending = ending_of(progress.outcome);
+std::string closing_text(const std::string& name, const RolloutProgress& progress,
+                         const Tolerance& tolerance) {
+  const WaitEnding ending = ending_of(progress, tolerance);
   std::string text =
       absl::StrCat("release ", progress.release.number, " of ", name, " ", ending.text, ": ",
                    progress.text.empty() ? "no reports could be read" : progress.text);
   if (!progress.down.empty())
     absl::StrAppend(&text, "; ", progress.down.size(), " more stopped or down, such as ",
                     progress.down.front().name);
+  if (ending.code == kHostsFailed)
+    absl::StrAppend(&text, ". Repair those hosts, or accept them with --max-failed ",
+                    count_up(progress.failed, progress));
   if (ending.code == kRolloutFailed && progress.release.state == ReleaseState::kPromoted &&
       progress.current >= progress.failed.size())
     absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");

@@ -22,10 +22,38 @@ TEST_CASE("a wait gets the bake time of every stage, unless it has a timeout") {
 }
 
 TEST_CASE("each outcome of a wait has its own exit code") {
-  CHECK(ending_of(RolloutProgress::Outcome::kRolledOut).code == 0);
-  CHECK(ending_of(RolloutProgress::Outcome::kFailed).code == 10);
-  CHECK(ending_of(RolloutProgress::Outcome::kRunning).code == 11);
-  CHECK(ending_of(RolloutProgress::Outcome::kSuperseded).code == 12);
+  const auto code_of = [](RolloutProgress::Outcome outcome) {
+    RolloutProgress progress;
+    progress.outcome = outcome;
+    return ending_of(progress, {}).code;
+  };
+  CHECK(code_of(RolloutProgress::Outcome::kRolledOut) == 0);
+  CHECK(code_of(RolloutProgress::Outcome::kFailed) == 10);
+  CHECK(code_of(RolloutProgress::Outcome::kRunning) == 11);
+  CHECK(code_of(RolloutProgress::Outcome::kSuperseded) == 12);
+}
+
+TEST_CASE("a wait fails for a failed host that is up, unless that is tolerated") {
+  RolloutProgress progress;
+  progress.outcome = RolloutProgress::Outcome::kRolledOut;
+  progress.current = 18;
+  progress.failed = {fixtures::report_on(progress.release, 1, FollowerState::kFailed),
+                     fixtures::report_on(progress.release, 2, FollowerState::kFailed)};
+  const auto code_with = [&](const char* text) {
+    return ending_of(progress, Tolerance::parse(text).value()).code;
+  };
+  for (const char* strict : {"0", "0%", "1", "9.9%"}) CHECK(code_with(strict) == 13);
+  for (const char* tolerant : {"2", "10%", "100%"}) CHECK(code_with(tolerant) == 0);
+  CHECK_THAT(closing_text("app", progress), Catch::Matchers::Contains("--max-failed 2"));
+  for (const char* invalid : {"", "%", "-1", "-1%", "101%", "nan%", "1.5", "some"})
+    CHECK_FALSE(Tolerance::parse(invalid));
+
+  progress.awaits_retry = true;
+  CHECK_FALSE(has_ended(progress, {}));
+  CHECK(has_ended(progress, {.hosts = 2}));
+
+  for (const HostReport& host : progress.failed) progress.silent.insert(host.host);
+  CHECK(code_with("0") == 0);
 }
 
 TEST_CASE("hosts that wait for the canaries are not late") {

@@ -10,7 +10,7 @@ from tests.kit.harness import DISK_FULL, OK
 from tests.kit.hosts import Host, Hosts, wait_release
 from tests.kit.waiting import wait_until
 
-FAILED, TIMED_OUT, SUPERSEDED = 10, 11, 12
+FAILED, TIMED_OUT, SUPERSEDED, HOSTS_FAILED = 10, 11, 12, 13
 
 
 class Rollouts(Hosts):
@@ -52,6 +52,29 @@ class Rollouts(Hosts):
         self.assertEqual(process.wait(), code, process.error_text())
         for text in texts:
             self.assertIn(text, process.error_text())
+
+
+class FailedHosts(Rollouts):
+    def test_one_failed_host_in_ten_has_its_own_exit_code(self):
+        link = self.job(self.build("one")).first_line()
+        followers = [self.follow(link, f"h{number}", "--then", f"test {number} != 0 || grep -q one TEXT") for number in range(11)]
+        for follower in followers:
+            wait_release(follower, 1)
+
+        job = self.job(self.build("two"), "--wait", "--json")
+        self.assert_ends(job, HOSTS_FAILED, "failed on 1", "--max-failed 1")
+        done = job.json_lines()[-1]
+        self.assertEqual((done["outcome"], done["cause"], done["state"]), ("hosts_failed", "hosts_failed", "promoted"))
+
+        followers[1].stop()
+        followers[2].stop(signal.SIGKILL)
+        wait_until(lambda: [host["state"] for host in self.releases(link)[-1]["hosts"]].count("current") == 8, "two hosts are not current")
+        for number in (11, 12):
+            wait_release(self.follow(link, f"h{number}"), 2)
+        for tolerance in ("1", "10%"):
+            job = self.publisher.start("releases", link, "--wait", "--json", "--max-failed", tolerance, *self.key_flags)
+            self.assert_ends(job, OK)
+            self.assertEqual(sorted(host["state"] for host in job.json_lines()[-1]["down_hosts"]), ["down", "stopped"])
 
 
 class Pipeline(Rollouts):

@@ -311,6 +311,7 @@ Result<int> publish(const PublishOptions& given) {
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
   using enum ListChange::Kind;
   PublishPlan plan{.wait = options.wait, .started = net::Loop::now()};
+  P2P_SET(plan.tolerance, read_tolerance(options.wait));
   plan.change.kind = options.rollback  ? kRollBack
                      : options.promote ? kPromote
                      : options.confirm ? kConfirm

@@ -94,7 +94,7 @@ Status PublishRun::print_published(const Release& release, bool is_repeated) con
 }
 
 void PublishRun::watch(const Release& release) {
-  display_.emplace(publisher_.link().name, release, plan_.wait.json);
+  display_.emplace(publisher_.link().name, release, plan_.wait.json, plan_.tolerance);
   watch_.emplace(loop_, publisher_.sessions(), publisher_.link(), *publisher_.record(), release,
                  plan_.wait.wait ? kWaitPollInterval : kSeedingPollInterval,
                  [this](const RolloutProgress& progress) { on_progress(progress); });
@@ -103,13 +103,13 @@ void PublishRun::watch(const Release& release) {
 void PublishRun::on_progress(const RolloutProgress& progress) {
   progress_ = progress;
   display_->show(progress_);
-  const bool has_ended = progress_.outcome != RolloutProgress::Outcome::kRunning;
+  const bool is_over = has_ended(progress_, plan_.tolerance);
   if (!plan_.wait.wait) {
     if (progress_.outcome == RolloutProgress::Outcome::kFailed) display_->finish();
-    if (has_ended || !progress_.release.canary) watch_.reset();
+    if (is_over || !progress_.release.canary) watch_.reset();
     return;
   }
-  if (has_ended) {
+  if (is_over) {
     watch_.reset();
     deadline_timer_.arm(kNever);
   }

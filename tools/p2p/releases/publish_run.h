@@ -16,6 +16,7 @@ struct PublishPlan {
   WaitOptions wait;
   Time started;                // --timeout counts from here
   bool keeps_seeding = false;  // the loop runs on after the record is published
+  Tolerance tolerance = {};
 };
 
 class PublishRun {

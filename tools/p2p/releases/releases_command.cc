@@ -62,9 +62,7 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
   for (const ListedHost& host : all)
     if (is_about(host, release))
       hosts.push_back({{"host", host.name},
-                       {"state", host.is_down       ? "down"
-                                 : host.is_starting ? state_text(host)
-                                                    : text_of(host.state)},
+                       {"state", host.is_down ? "down" : state_text(host)},
                        {"since", host.since},
                        {"runs", host.runs},
                        {"why", host.why},
@@ -107,7 +105,8 @@ std::string hosts_text(const Release& release, const std::vector<ListedHost>& ho
 }
 
 // Reads the name until it has a release, which a publisher may be about to add.
-Result<int> wait_for_rollout(const ReleasesOptions& options, release::NameOwners& owners) {
+Result<int> wait_for_rollout(const ReleasesOptions& options, const Tolerance& tolerance,
+                             release::NameOwners& owners) {
   const Time started = net::Loop::now();
   net::SteppedLoop& loop = owners.loop();
   P2P_ASSIGN(release::NameState state, owners.query());
@@ -121,19 +120,20 @@ Result<int> wait_for_rollout(const ReleasesOptions& options, release::NameOwners
   }
   const Release& release = *state.record->releases.newest();
   P2P_ASSIGN(release::OpenSession sessions, owners.sessions());
-  RolloutDisplay display(owners.link().name, release, options.wait.json);
-  bool has_ended = false;
-  const release::RolloutWatch watch(
-      loop.loop(), std::move(sessions), owners.link(), *state.record, release, kWaitPollInterval,
-      [&](const RolloutProgress& progress) {
-        display.show(progress);
-        has_ended = progress.outcome != RolloutProgress::Outcome::kRunning;
-      });
-  P2P_TRY(loop.run_until(options.wait.deadline(started, release), [&] { return has_ended; }));
+  RolloutDisplay display(owners.link().name, release, options.wait.json, tolerance);
+  bool is_over = false;
+  const release::RolloutWatch watch(loop.loop(), std::move(sessions), owners.link(), *state.record,
+                                    release, kWaitPollInterval,
+                                    [&](const RolloutProgress& progress) {
+                                      display.show(progress);
+                                      is_over = has_ended(progress, tolerance);
+                                    });
+  P2P_TRY(loop.run_until(options.wait.deadline(started, release), [&] { return is_over; }));
   return display.finish();
 }
 
 Result<int> list_releases(const ReleasesOptions& options) {
+  P2P_ASSIGN(const Tolerance tolerance, read_tolerance(options.wait));
   P2P_ASSIGN(NameLink link, options.link != "-" && NameLink::check_name(options.link)
                                 ? release::find_known_name(options.link)
                                 : read_name_link(options.link));
@@ -141,7 +141,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
   add_addresses(link.trackers, trackers);
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
   P2P_ASSIGN(auto owners, name_reader(link, options, agent, from_seconds(options.timeout_seconds)));
-  if (options.wait.wait) return wait_for_rollout(options, owners);
+  if (options.wait.wait) return wait_for_rollout(options, tolerance, owners);
   warn_of_no_effect("--timeout", "without --wait");
   P2P_ASSIGN(const release::NameState state, owners.query());
   const std::vector<Release>& releases = state.releases.releases;

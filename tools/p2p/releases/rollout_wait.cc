@@ -10,6 +10,7 @@
 #include "base/exit_code.h"
 #include "net/log.h"
 #include "net/loop.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 
 namespace p2p::cli {
@@ -19,11 +20,17 @@ namespace {
 constexpr Duration kProgressRepeat = std::chrono::seconds(30);
 constexpr std::size_t kMaxNamedHosts = 20;
 
-nlohmann::json hosts_json(const std::vector<HostReport>& hosts) {
+// The last report of a host that is down says nothing about it now.
+const char* present_state(const HostReport& host, const RolloutProgress& progress) {
+  const bool is_down = progress.silent.contains(host.host) && !host.has_stopped;
+  return is_down && host.state != FollowerState::kFailed ? "down" : state_text(host);
+}
+
+nlohmann::json hosts_json(const std::vector<HostReport>& hosts, const RolloutProgress& progress) {
   nlohmann::json list = nlohmann::json::array();
   for (const HostReport& host : hosts)
     list.push_back({{"host", host.name},
-                    {"state", state_text(host)},
+                    {"state", present_state(host, progress)},
                     {"why", host.state == FollowerState::kWaiting ? "" : host.why},
                     {"output", host.output}});
   return list;
@@ -46,12 +53,12 @@ nlohmann::json progress_event(const char* event, const RolloutProgress& progress
   return json;
 }
 
-void name_hosts(const std::vector<HostReport>& hosts) {
+void name_hosts(const std::vector<HostReport>& hosts, const RolloutProgress& progress) {
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamedHosts); ++i) {
     const HostReport& host = hosts[i];
     net::log_warn(host.state == FollowerState::kFailed
                       ? absl::StrCat(host.name, " failed: ", host.why)
-                      : absl::StrCat(host.name, " is ", state_text(host),
+                      : absl::StrCat(host.name, " is ", present_state(host, progress),
                                      host.why.empty() ? "" : ": ", host.why));
     for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))
       net::log_warn(host.name, "> ", line);
@@ -65,13 +72,22 @@ void name_hosts(const std::vector<HostReport>& hosts) {
 void add_wait_options(CommandSpec& command, WaitOptions& options) {
   add_own_option(command, "--wait", &options.wait,
                  "Wait for the rollout to end. Exit codes: 0: rolled out; 10: failed; 11: timed "
-                 "out; 12: superseded by a later release")
+                 "out; 12: superseded by a later release; 13: rolled out, but some hosts failed")
       ->group(FlagGroup::kRollout)
       ->frequent();
   add_own_option(command, "--timeout", &options.timeout_seconds,
                  "Time limit of --wait; 20m plus the bake time by default, 0 waits forever")
       ->time(seconds_from(0))
       ->group(FlagGroup::kRollout);
+  add_own_option(command, "--max-failed N|PERCENT", &options.max_failed,
+                 "Let --wait succeed although this many hosts, or this percentage of those that "
+                 "are up, have failed; 0 by default")
+      ->group(FlagGroup::kRollout);
+}
+
+Result<Tolerance> read_tolerance(const WaitOptions& options) {
+  if (!options.wait) warn_of_no_effect("--max-failed", "without --wait");
+  return Tolerance::parse(options.max_failed);
 }
 
 int time_out(const std::string& message) {
@@ -80,8 +96,9 @@ int time_out(const std::string& message) {
   return kTimedOut;
 }
 
-RolloutDisplay::RolloutDisplay(std::string name, const Release& release, bool json)
-    : name_(std::move(name)), json_(json) {
+RolloutDisplay::RolloutDisplay(std::string name, const Release& release, bool json,
+                               Tolerance tolerance)
+    : name_(std::move(name)), json_(json), tolerance_(tolerance) {
   last_.release = release;
 }
 
@@ -94,7 +111,7 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
     std::ranges::sort(*hosts, {}, &HostReport::name);
   if (has_passed)
     net::log_info("release ", last_.release.number, " of ", name_, " has passed its canary stage");
-  if (!is_news || progress.outcome != RolloutProgress::Outcome::kRunning) return;
+  if (!is_news || has_ended(progress, tolerance_)) return;
   repeat_at_ = now + kProgressRepeat;
   if (json_) return print_json_event(progress_event("progress", progress));
   std::string text = progress.text;
@@ -105,20 +122,20 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
 }
 
 int RolloutDisplay::finish() {
-  const WaitEnding ending = ending_of(last_.outcome);
+  const WaitEnding ending = ending_of(last_, tolerance_);
   if (json_) {
     nlohmann::json event = progress_event("done", last_);
     event.update({{"outcome", ending.key},
                   {"exit_code", static_cast<int>(ending.code)},
-                  {"failed_hosts", hosts_json(last_.failed)},
-                  {"pending_hosts", hosts_json(last_.pending)},
-                  {"down_hosts", hosts_json(last_.down)}});
+                  {"failed_hosts", hosts_json(last_.failed, last_)},
+                  {"pending_hosts", hosts_json(last_.pending, last_)},
+                  {"down_hosts", hosts_json(last_.down, last_)}});
     if (ending.code != kOk) event["cause"] = json_cause(ending.code);
     print_json_event(event);
   }
-  name_hosts(last_.failed);
-  name_hosts(late_hosts(last_));
-  const std::string text = closing_text(name_, last_);
+  name_hosts(last_.failed, last_);
+  name_hosts(late_hosts(last_), last_);
+  const std::string text = closing_text(name_, last_, tolerance_);
   ending.code == kOk ? net::log_info(text) : net::log_error(text);
   return ending.code;
 }

@@ -10,16 +10,18 @@ namespace p2p::cli {
 
 inline constexpr Duration kWaitPollInterval = std::chrono::milliseconds(500);
 
-// Adds --wait and --timeout. Their variables are the command's own, since the bare names are
-// common.
+// Adds --wait, --timeout and --max-failed. Their variables are the command's own, since the bare
+// names are common.
 void add_wait_options(CommandSpec& command, WaitOptions& options);
+
+Result<Tolerance> read_tolerance(const WaitOptions& options);
 
 // Reports a timeout before there is a rollout to wait for. Returns kTimedOut.
 int time_out(const std::string& message);
 
 class RolloutDisplay {
  public:
-  RolloutDisplay(std::string name, const Release& release, bool json);
+  RolloutDisplay(std::string name, const Release& release, bool json, Tolerance tolerance);
 
   void show(const RolloutProgress& progress);
   // Prints the outcome, and returns its exit code. A rollout that is still running has timed out.
@@ -28,6 +30,7 @@ class RolloutDisplay {
  private:
   std::string name_;
   bool json_;
+  Tolerance tolerance_;
   RolloutProgress last_;
   Time repeat_at_{};
 };
