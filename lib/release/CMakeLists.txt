@@ -21,11 +21,13 @@ add_library(p2p_release STATIC
   agent_names.cc
   deployment.cc
   follower.cc
+  hook_changes.cc
   installed_files.cc
   known_names.cc
   name_client.cc
   name_owners.cc
   name_poller.cc
+  path_record.cc
   publisher.cc
   publisher_key.cc
   records.cc

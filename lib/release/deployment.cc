@@ -5,7 +5,6 @@
 #include <iterator>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "base/hex_id.h"
 #include "base/shell_word.h"
 #include "base/units.h"
@@ -15,6 +14,7 @@
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
+#include "release/hook_changes.h"
 #include "storage/download/part_record.h"
 
 namespace p2p::release {
@@ -89,17 +89,12 @@ Result<std::vector<std::filesystem::path>> related_folders(const ReleasesFolder&
   return paths;
 }
 
-// The empty files replace symlinks that only the command after the switch makes again.
-Status roll_back_with(ReleasesFolder& folder, const ContentId& id,
-                      const std::vector<std::size_t>& empty_files, const DeployOptions& options) {
-  if (empty_files.empty()) return folder.roll_back(!options.command.empty());
+HookFlags hooks_of(const DeployOptions& options) {
+  return {!options.before.empty(), !options.command.empty()};
+}
 
-  P2P_ASSIGN(const auto repair, ReleaseRepair::of_empty(folder, id, empty_files));
-  net::log_info("restoring ", repair->describe(), ", since --then runs again");
-  P2P_TRY(repair->apply(options.restore));
-  const Status switched = folder.roll_back(true);
-  if (folder.current() != id) repair->undo();
-  return switched;
+Duration short_timeout(Duration timeout) {
+  return timeout == Duration::zero() ? kRestoreTimeout : std::min(timeout, kRestoreTimeout);
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -122,8 +117,9 @@ Deployment::Deployment(net::Loop& loop, net::JobThreads& thread, ReleasesFolder 
 Deployment::~Deployment() {
   if (command_) {
     command_.reset();
-    thread_.post(std::bind_front(record_hook_changes, folder_, id_));
+    thread_.post(std::bind_front(end_hook, folder_, id_));
   }
+  if (repair_) thread_.post([repair = repair_] { repair->undo(); });
   // A fetch that is already moving its files into place completes all the same.
   if (fetch_ && fetch_->manifest())
     thread_.post([folder = folder_, id = id_, manifest = fetch_->manifest()] {
@@ -184,6 +180,7 @@ Status Deployment::begin_install() {
     replaced_ = previous.empty() ? std::nullopt : std::optional(previous.back());
   }
 
+  if (goal_ != Goal::kPrefetch) P2P_TRY(inherit_sharing());
   P2P_ASSIGN(const Before before, folder_.before(id_));
   if (before == Before::kStarted && folder_.has(id_) && folder_.current() != id_) {
     net::log_info("installing release ", id_.short_hex(),
@@ -205,33 +202,41 @@ Status Deployment::begin_install() {
     else
       net::log_warn("--before does not run, since this release is current already");
   }
-  if (has_suspect_files(folder_, id_)) return verify();
-  // Applications write into their releases, so this is no failure.
-  if (!options_.restores && has_changed_files(folder_, id_))
-    net::log_warn("files of the current release ", id_.short_hex(),
-                  " were changed, replaced or deleted after its installation, and stay "
-                  "so; `p2p verify` lists them");
-  return keep_current({});
+  const bool is_in_doubt =
+      has_suspect_files(folder_, id_) || (!options_.restores && has_changed_files(folder_, id_));
+  return is_in_doubt ? verify() : keep_current({});
+}
+
+// A follower must go on following, and its checks tell whether the application works.
+Status Deployment::tolerate_if_following(const Status& status) const {
+  if (status || !options_.restores) return status;
+  net::log_warn(status.error().message);
+  return {};
 }
 
 Status Deployment::keep_current(const Status& intact) {
-  // A follower must go on following, and its checks tell whether the application works.
-  const auto tolerate = [this](const Status& status) {
-    if (status || !options_.restores) return status;
-    net::log_warn(status.error().message);
-    return Status();
-  };
-  // A repair would take the files from a running application.
+  // A new copy would take the files from a running application.
   if (!intact)
-    P2P_TRY(tolerate(intact.error().reworded("the current ", intact.error().message,
-                                             ". To repair it, run `p2p fetch LINK --update -o ",
-                                             folder_.path_of(id_).string(), "`")));
+    P2P_TRY(tolerate_if_following(intact.error().reworded(
+        "the current ", intact.error().message, ". To repair it, run `p2p fetch LINK --update -o ",
+        folder_.path_of(id_).string(), "`")));
+  return collect_for_use();
+}
 
-  return link_shared([this, tolerate](const Status& linked) -> Status {
-    P2P_TRY(tolerate(linked));
-    if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
-    restore_pins([this] { finish(Outcome::kUnchanged); });
-    return {};
+Status Deployment::prepare_current() {
+  return link_shared([this](const Status& linked) -> Status {
+    P2P_TRY(tolerate_if_following(linked));
+    if (skipped_command_) return run_command();
+    if (!will_run_command()) {
+      restore_pins([this] { finish(Outcome::kUnchanged); });
+      return {};
+    }
+
+    const auto begin = [id = id_, command = options_.command](ReleasesFolder& folder) {
+      begin_hook(folder, id, command);
+      return Status();
+    };
+    return on_disk(begin, [this] { return run_command(); });
   });
 }
 
@@ -244,7 +249,21 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
   if (previous.empty()) return switch_current();  // it has the error
   id_ = previous.back();
   replaced_ = bad;
+  P2P_TRY(inherit_sharing());
   return verify();
+}
+
+Status Deployment::inherit_sharing() {
+  const bool stays = folder_.current() == id_;
+  auto sharing = inherit_shared_paths(folder_, options_.sharing, hooks_of(options_),
+                                      goal_ == Goal::kInstall && !stays);
+  if (sharing) {
+    sharing_ = *std::move(sharing);
+    return {};
+  }
+
+  has_failed_to_link_ = !stays;
+  return stays ? tolerate_if_following(sharing.error()) : sharing.error();
 }
 
 Status Deployment::verify() {
@@ -268,20 +287,24 @@ ReleaseUse Deployment::intended_use() const {
   using enum ReleaseUse::Action;
   ReleaseUse use{options_.restores ? kFollow : kRelease};
   if (goal_ == Goal::kRollBack) use.action = kRollback;
-  if (folder_.current() == id_) use.action = kStay;
 
+  const bool has_shared_files = folder_.served_path(id_) != folder_.path_of(id_);
   use.has_then = !options_.command.empty();
   use.has_before = !options_.before.empty();
-  use.has_shared = !options_.shared.empty();
-  use.was_prepared = folder_.served_path(id_) != folder_.path_of(id_) ||
-                     folder_.before(id_).value_or(Before::kUnused) == Before::kDone;
+  use.has_shared = !options_.sharing.paths.empty() || (has_shared_files && !sharing_.paths.empty());
+  use.overwrites = options_.overwrite && use.action == kRelease;
+  use.was_prepared =
+      has_shared_files || folder_.before(id_).value_or(Before::kUnused) == Before::kDone;
+  use.is_current = folder_.current() == id_;
+  use.has_tried_new_copy = has_tried_new_copy_;
   return use;
 }
 
 Status Deployment::on_verified(const ReleaseChanges& changes) {
   const std::string release = "release " + id_.short_hex();
   const std::string modified = release + " was modified after its installation, at or after ";
-  const auto [verdict, path] = judge_kept_release(changes, intended_use());
+  const ReleaseUse use = intended_use();
+  const auto [verdict, path] = judge_kept_release(changes, use);
   switch (verdict) {
     case Verdict::kPutBackMissing:
       if (!std::exchange(has_put_back_, true)) return put_back_missing();
@@ -292,26 +315,39 @@ Status Deployment::on_verified(const ReleaseChanges& changes) {
     case Verdict::kPreferNewCopy:
       is_only_rewritten_ = true;
       return replace(modified + path.string());
+    case Verdict::kRefuseEdit:
+      return edit_error(id_, path.string());
+    case Verdict::kRefuseHook:
+      return refuse_hook(*changes.linked_to_output);
     case Verdict::kRestoreEmptyFiles:
-      to_restore_ = changes.empty_files;
+      to_restore_.empty_files = changes.empty_files;
       break;
     case Verdict::kUse:
       break;
   }
 
-  if (changes.rewritten)
-    net::log_warn(modified, changes.rewritten->string(), "; the changes are kept");
-  if (changes.linked && !options_.command.empty() && folder_.current() != id_) {
-    const std::string link = changes.linked->path.string();
-    if (changes.linked->is_to_output)
-      net::log_warn(link,
-                    " is a symlink to a file that --then writes; if the hook also reads it, check "
-                    "that file afterwards");
-    else if (to_restore_.empty())
-      net::log_info("--then runs again, and finds a symlink in place of the published ", link);
-  }
-  if (goal_ == Goal::kRollBack) return prepare();
-  return folder_.current() == id_ ? keep_current({}) : on_staged();
+  to_restore_.overwrites = use.overwrites;
+  if (changes.edited && use.action == ReleaseUse::Action::kRelease)
+    to_restore_.edited = changes.edited->entries;
+  else if (changes.edited)
+    net::log_warn(modified, changes.edited->path.string(), "; the changes are kept");
+  return collect_for_use();
+}
+
+Status Deployment::refuse_hook(const ReleaseChanges::LinkedToOutput& linked) {
+  const Error why = corrupt_error(
+      linked.path.string(),
+      " is a symlink to a file that --then writes, so running the hook again could empty that "
+      "file. To go on, leave out --then, and do its work yourself, or deploy a new release");
+  if (!options_.restores) return why;
+
+  // After the switch nothing else would show the danger to the follower's retries.
+  const auto blame = [id = id_, command = options_.command, entries = linked.entries,
+                      were_published = options_.before.empty()](ReleasesFolder& folder) {
+    return blame_hook(folder, id, command, entries, were_published);
+  };
+  skipped_command_ = why;
+  return on_disk(blame, [this] { return collect_for_use(); });
 }
 
 // The message of `why` begins with "release ID".
@@ -327,62 +363,126 @@ Error Deployment::refusal_of_rollback(const Error& why) const {
 }
 
 Status Deployment::put_back_missing() {
-  if (events_.on_invalidate) events_.on_invalidate(id_);
-  const auto collect = [folder = folder_, id = id_]() -> Result<ReleaseRepair::Pointer> {
-    P2P_ASSIGN(const auto repair, ReleaseRepair::of_missing(folder, id));
-    net::log_info("putting back ", repair->describe());
+  const auto then = [this](const Result<ReleaseRepair::Pointer>& repair) -> Status {
+    if (repair) {
+      repair_ = *repair;
+      return apply_repair([this] {
+        repair_.reset();
+        return verify();
+      });
+    }
+
+    const Error& why = repair.error();
+    if (goal_ == Goal::kRollBack) return refusal_of_rollback(corrupt_error(why.message));
+    return why.reworded(why.message, ". To use it as it is, remove ",
+                        folder_.manifest_of(id_).string());
+  };
+  return collect({.missing = true, .overwrites = intended_use().overwrites}, options_.timeout,
+                 then);
+}
+
+bool Deployment::will_run_command() const {
+  return !options_.command.empty() && !skipped_command_ &&
+         (folder_.current() != id_ || folder_.is_command_pending());
+}
+
+// The release does not change until all the data is there.
+Status Deployment::collect_for_use() {
+  RepairOrder order = to_restore_;
+  if (will_run_command()) order.then = options_.command;
+  for (const SharedPath& each : sharing_.paths) order.shared.push_back(each.path);
+  P2P_SET(sharing_.ended, begin_unsharing(folder_, id_, sharing_.ended, hooks_of(options_)));
+  order.unshared = sharing_.ended;
+  if (order.is_empty()) return on_collected({nullptr});
+
+  // A follower can do without the data, and a mere check for edits should not hang.
+  const bool is_brief = options_.restores || (!order.edited.empty() && !order.overwrites);
+  return collect(std::move(order), is_brief ? short_timeout(options_.timeout) : options_.timeout,
+                 std::bind_front(&Deployment::on_collected, this));
+}
+
+Status Deployment::on_collected(const Result<ReleaseRepair::Pointer>& repair) {
+  if (!repair && options_.restores && will_run_command()) {
+    skipped_command_ = repair.error();
+    return collect_for_use();
+  }
+
+  const bool stays = folder_.current() == id_;
+  if (repair) {
+    repair_ = *repair;
+  } else {
+    P2P_TRY(stays ? tolerate_if_following(repair.error()) : repair.error());
+    sharing_.ended.clear();
+  }
+  if (stays) return apply_repair([this] { return prepare_current(); });
+  return goal_ == Goal::kRollBack ? prepare() : on_staged();
+}
+
+Status Deployment::collect(RepairOrder order, Duration timeout, OnCollected then) {
+  const auto plan = [folder = folder_, id = id_,
+                     order = std::move(order)]() -> Result<ReleaseRepair::Pointer> {
+    P2P_ASSIGN(const auto repair, ReleaseRepair::plan(folder, id, order));
+    if (!repair) return repair;
     P2P_ASSIGN(const auto others, related_folders(folder, id));
     P2P_TRY(repair->take_from_folders(others));
+    if (repair->has_all_data()) P2P_TRY(repair->check_edits());
     return repair;
   };
-  net::run_job(loop_, folder_.path(), net::Loop::Job::kLong, collect,
-               lifetime_.guard([this](const Result<ReleaseRepair::Pointer>& repair) {
-                 if (!repair) return finish(repair.error());
-                 fail_unless((*repair)->has_all_data() ? on_missing_fetched(*repair, {})
-                                                       : fetch_missing(*repair));
+  net::run_job(loop_, folder_.path(), net::Loop::Job::kLong, plan,
+               lifetime_.guard([this, timeout, then = std::move(then)](
+                                   const Result<ReleaseRepair::Pointer>& repair) {
+                 const bool lacks_data = repair && *repair && !(*repair)->has_all_data();
+                 fail_unless(lacks_data ? fetch_for(*repair, timeout, then) : then(repair));
                }));
   return {};
 }
 
-Status Deployment::fetch_missing(const ReleaseRepair::Pointer& repair) {
+Status Deployment::fetch_for(const ReleaseRepair::Pointer& repair, Duration timeout,
+                             const OnCollected& then) {
   const Result<Supply> supply = supply_(id_);
-  if (!supply) return on_missing_fetched(repair, supply.error());
+  if (!supply) return then(repair->lack_error(supply.error()));
 
   client::Job job = supply->backend.job_for(supply->link);
   job.request.link()->known_manifest =
       std::make_shared<const Bytes>(encode_manifest(*repair->manifest()));
   job.request.demand = engine::Demand::kOnRead;
   job.request.reads = true;
-  job.request.timeout = options_.timeout;
+  job.request.timeout = timeout;
 
-  // A failure of the handle also fails its reads.
-  const auto end = [this, repair](const Status& fetched) {
-    if (fetch_) fail_unless(on_missing_fetched(repair, fetched));
+  const auto end = [this, repair, then](const Status& fetched) {
+    const auto ended = std::move(fetch_);
+    fail_unless(fetched ? then(repair) : then(fetched.error()));
   };
-  engine::Events events{.on_waiting = events_.on_waiting, .on_failed = end};
-  events.on_open = [this, repair, end] {
-    net::run_job(
-        loop_, folder_.path(), net::Loop::Job::kLong,
-        [repair, content = fetch_->bytes()] { return repair->take_from(*content); },
-        lifetime_.guard(end));
+  // Once the handle is open, its failure fails the reads, whose job alone may touch the repair.
+  const auto is_open = std::make_shared<bool>(false);
+  engine::Events events{.on_waiting = events_.on_waiting};
+  events.on_failed = [repair, end, is_open](const Error& why) {
+    if (!*is_open) end(repair->lack_error(why));
   };
+  events.on_open = [this, repair, end, is_open] {
+    *is_open = true;
+    const auto take = [repair, content = fetch_->bytes()]() -> Status {
+      const Status taken = repair->take_from(*content);
+      return taken ? repair->check_edits() : repair->lack_error(taken.error());
+    };
+    net::run_job(loop_, folder_.path(), net::Loop::Job::kLong, take, lifetime_.guard(end));
+  };
+  if (events_.on_invalidate) events_.on_invalidate(id_);
   fetch_ = job.open(loop_, job.routes(loop_, supply->backend.own_engine), std::move(events));
   return {};
 }
 
-Status Deployment::on_missing_fetched(const ReleaseRepair::Pointer& repair, const Status& fetched) {
-  const auto ended = std::move(fetch_);
-  if (fetched)
-    return on_disk(
-        [repair, restore = options_.restore](ReleasesFolder&) { return repair->apply(restore); },
-        [this] { return verify(); });
-
-  const Error failure = fetched.error().reworded(
-      "release ", id_.short_hex(), " lacks ", repair->describe(),
-      ", which could not be fetched: ", absl::StripSuffix(fetched.error().message, "."));
-  if (goal_ == Goal::kRollBack) return refusal_of_rollback(corrupt_error(failure.message));
-  return failure.reworded(failure.message, ". To use it as it is, remove ",
-                          folder_.manifest_of(id_).string());
+Status Deployment::apply_repair(std::function<Status()> then) {
+  if (!repair_) return then();
+  if (events_.on_invalidate) events_.on_invalidate(id_);
+  run_job(
+      thread_, [repair = repair_, restore = options_.restore] { return repair->apply(restore); },
+      lifetime_.guard([this, then = std::move(then)](const Status& applied) {
+        const bool may_skip = options_.restores && repair_->is_only_for_hook();
+        if (!applied && may_skip) skipped_command_ = applied.error();
+        fail_unless(applied || may_skip ? then() : applied);
+      }));
+  return {};
 }
 
 Status Deployment::replace(const std::string& reason) {
@@ -410,10 +510,7 @@ Status Deployment::fetch() {
     request.link()->known_manifest = std::make_shared<const Bytes>(encode_manifest(*known));
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
-  request.timeout = options_.timeout;
-  if (is_only_rewritten_ &&
-      (request.timeout == Duration::zero() || request.timeout > kRestoreTimeout))
-    request.timeout = kRestoreTimeout;
+  request.timeout = is_only_rewritten_ ? short_timeout(options_.timeout) : options_.timeout;
   request.older = older_versions(options_.older, std::move(latest));
   if (job.agent && job.agent->is_remote()) request.older = nullptr;  // a grant port takes none
 
@@ -477,7 +574,8 @@ Status Deployment::on_fetch_failed(const Error& why) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
-    return not_renamed ? failure : on_staged();
+    has_tried_new_copy_ = true;
+    return not_renamed ? failure : verify();
   }
   if (!damaged_.empty() && folder_.before(id_).value_or(Before::kStarted) != Before::kStarted)
     net::log_warn("to use release ", id_.short_hex(), " as it is, remove ",
@@ -558,11 +656,13 @@ void Deployment::resume() {
 }
 
 Status Deployment::link_shared(std::function<Status(const Status&)> then) {
-  if (options_.shared.empty()) return then({});
+  const bool has_flags = !options_.sharing.paths.empty() || !options_.sharing.ended.empty();
+  const bool has_paths = !sharing_.paths.empty() || !sharing_.ended.empty();
+  if (folder_.current() == id_ && !(has_flags && has_paths)) return then({});
   run_job(
       thread_,
-      [folder = folder_, id = id_, paths = options_.shared, restore = options_.restore]() mutable {
-        return link_shared_paths(folder, id, paths, restore);
+      [folder = folder_, id = id_, sharing = sharing_, restore = options_.restore]() mutable {
+        return link_shared_paths(folder, id, sharing, restore);
       },
       lifetime_.guard(
           [this, then = std::move(then), served = folder_.served_path(id_)](const Status& linked) {
@@ -573,9 +673,11 @@ Status Deployment::link_shared(std::function<Status(const Status&)> then) {
 }
 
 Status Deployment::prepare() {
-  return link_shared([this](const Status& linked) {
-    has_failed_to_link_ = !linked;
-    return linked ? run_before() : linked;
+  return apply_repair([this] {
+    return link_shared([this](const Status& linked) {
+      has_failed_to_link_ = !linked;
+      return linked ? run_before() : linked;
+    });
   });
 }
 
@@ -633,21 +735,33 @@ std::map<std::string, std::string> Deployment::hook_environment() const {
 }
 
 Status Deployment::mark_before(Before state, std::function<Status()> then) {
-  return on_disk([id = id_, state](ReleasesFolder& folder) { return folder.set_before(id, state); },
-                 std::move(then));
+  const auto mark = [id = id_, state](ReleasesFolder& folder) -> Status {
+    P2P_TRY(folder.set_before(id, state));
+    if (state == Before::kStarted) begin_hook(folder, id, std::nullopt);
+    return {};
+  };
+  return on_disk(mark, std::move(then));
 }
 
+// The hook is begun before the switch, so that it follows the switch at once.
 Status Deployment::switch_current() {
-  return on_disk(
-      [id = id_, how = options_, goal = goal_, empty_files = to_restore_](ReleasesFolder& folder) {
-        return goal == Goal::kRollBack
-                   ? roll_back_with(folder, id, empty_files, how)
-                   : folder.switch_to(id, how.keep, !how.command.empty(), how.retain);
-      },
-      [this] { return run_command(); });
+  const auto change = [id = id_, how = options_, goal = goal_,
+                       runs_command = will_run_command()](ReleasesFolder& folder) {
+    if (runs_command) begin_hook(folder, id, how.command);
+    const bool has_command = !how.command.empty();
+    Status switched = goal == Goal::kRollBack
+                          ? folder.roll_back(has_command)
+                          : folder.switch_to(id, how.keep, has_command, how.retain);
+    if (runs_command && !switched) end_hook(folder, id);
+    return switched;
+  };
+  return on_disk(change, [this] { return run_command(); });
 }
 
 Status Deployment::run_command() {
+  repair_.reset();
+  if (skipped_command_)
+    return skipped_command_->prefixed(id_.hex() + " is now current, but its command was skipped: ");
   if (options_.command.empty()) {
     prune();
     return {};
@@ -681,7 +795,7 @@ Status Deployment::run_hook(const std::string& script, std::string failure,
                     ")");
   };
   command_.emplace(loop_, thread_, std::move(how), [this, on_end](const CommandResult& result) {
-    thread_.post(std::bind_front(record_hook_changes, folder_, id_),
+    thread_.post(std::bind_front(end_hook, folder_, id_),
                  lifetime_.guard([this, on_end, result] { fail_unless(on_end(result)); }));
   });
   return command_->start(script);
@@ -690,7 +804,8 @@ Status Deployment::run_hook(const std::string& script, std::string failure,
 // Failures from here on are warnings: the next deployment tries again.
 void Deployment::prune() {
   if (replaced_ && goal_ != Goal::kPrefetch)
-    thread_.post(std::bind_front(warn_of_unshared_paths, folder_, *replaced_, id_));
+    thread_.post(
+        std::bind_front(warn_of_lost_links, folder_, *replaced_, id_, options_.sharing.ended));
   if (options_.prune) {
     auto obsolete = folder_.obsolete();
     obsolete ? obsolete_.swap(*obsolete) : net::log_warn(obsolete.error().message);
@@ -755,7 +870,9 @@ void Deployment::remove(const ContentId& id) {
 
 void Deployment::finish(const Result<Outcome>& outcome) {
   thread_.post(
-      [lock = lock_, folder = folder_, id = id_, damaged = damaged_] {
+      [lock = lock_, folder = folder_, id = id_, damaged = damaged_,
+       repair = std::exchange(repair_, nullptr)]() mutable {
+        if (repair) std::exchange(repair, nullptr)->undo();
         if (std::error_code ignored; !damaged.empty() && !folder.has(id))
           std::filesystem::rename(damaged, folder.path_of(id), ignored);
         *lock = Fd();

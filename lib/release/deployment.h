@@ -4,8 +4,9 @@
 //   prefetch    fetch, pin, remove earlier prefetches
 //   roll back   verify, prepare, switch, run the command
 //
-// To verify a kept release is also to put back its missing files; see release/kept_release.h.
-// To prepare is to link the shared paths, and then to run `before` unless it has succeeded there.
+// To verify a kept release is also to put back its missing files (release/kept_release.h), and to
+// collect the data of the others that must be restored. To prepare is to restore these, to link the
+// shared paths, and then to run `before` unless it has succeeded there.
 // It may be destroyed or killed at any point; repeating the change completes it.
 #pragma once
 
@@ -40,8 +41,8 @@ struct DeployOptions {
   std::string command;             // run by sh after a switch
   std::string before;              // run by sh in the release, before the switch
   CommandOptions command_options;  // of both
-  std::vector<SharedPath> shared;
-  std::vector<ContentId> retain;  // kept and pinned, whatever `keep` says
+  Sharing sharing;                 // besides that of the current release
+  std::vector<ContentId> retain;   // kept and pinned, whatever `keep` says
   // A kept release whose files were rewritten is fetched again, and used as it is only if that
   // fails.
   bool restores = false;
@@ -55,7 +56,7 @@ struct DeployOptions {
   PartPatterns part;
   CopyMode copy = CopyMode::kAuto;
   Restore restore = Restore::kUnprivileged;
-  bool overwrite = false;
+  bool overwrite = false;                    // also restores edited files
   std::vector<std::filesystem::path> older;  // in addition to the latest releases
 };
 
@@ -109,6 +110,8 @@ class Deployment {
 
   bool is_running_hook() const { return command_.has_value(); }
   bool has_failed_to_link() const { return has_failed_to_link_; }
+  // A follower switches even if its command cannot safely run again, and then fails.
+  bool has_skipped_command() const { return skipped_command_ && folder_.current() == id_; }
   // After on_done with an error: the hook before or after the switch did not succeed.
   const std::optional<CommandResult>& failed_command() const { return failed_command_; }
 
@@ -117,14 +120,22 @@ class Deployment {
   Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
   Status begin_install();
   Status begin_roll_back(const ContentId& bad);
+  Status inherit_sharing();
   Status verify();
   ReleaseUse intended_use() const;
   Status on_verified(const ReleaseChanges& changes);
   Status on_unusable(const Error& why);
   Error refusal_of_rollback(const Error& why) const;
   Status put_back_missing();
-  Status fetch_missing(const ReleaseRepair::Pointer& repair);
-  Status on_missing_fetched(const ReleaseRepair::Pointer& repair, const Status& fetched);
+  Status refuse_hook(const ReleaseChanges::LinkedToOutput& linked);
+  bool will_run_command() const;
+  Status collect_for_use();
+  Status on_collected(const Result<ReleaseRepair::Pointer>& repair);
+  // `then` gets a repair with all its data, or null if there is nothing to do.
+  using OnCollected = std::function<Status(const Result<ReleaseRepair::Pointer>&)>;
+  Status collect(RepairOrder order, Duration timeout, OnCollected then);
+  Status fetch_for(const ReleaseRepair::Pointer& repair, Duration timeout, const OnCollected& then);
+  Status apply_repair(std::function<Status()> then);
   Status replace(const std::string& reason);
   Status fetch();
   engine::Routes routes_for(const client::Job& job, const Backend& backend);
@@ -135,6 +146,8 @@ class Deployment {
   void pin();
   Status on_staged();
   Status keep_current(const Status& intact);
+  Status prepare_current();
+  Status tolerate_if_following(const Status& status) const;
   Status link_shared(std::function<Status(const Status& linked)> then);
   Status prepare();
   Status run_before();
@@ -178,10 +191,14 @@ class Deployment {
   std::optional<client::AgentEngine> agent_;
   bool is_only_rewritten_ = false;  // `damaged_` is usable
   bool has_put_back_ = false;
-  std::vector<std::size_t> to_restore_;  // for the command of a rollback
-  std::set<ContentId> unpinned_;         // to free space
-  std::set<ContentId> ended_pins_;       // those of them that had a pin, and are in the folder
-  std::optional<ShellCommand> command_;  // while a hook runs
+  bool has_tried_new_copy_ = false;
+  Sharing sharing_;                       // with that of the current release
+  RepairOrder to_restore_;                // as the verification has found
+  ReleaseRepair::Pointer repair_;         // until the command is sure to run
+  std::optional<Error> skipped_command_;  // the reason
+  std::set<ContentId> unpinned_;          // to free space
+  std::set<ContentId> ended_pins_;        // those of them that had a pin, and are in the folder
+  std::optional<ShellCommand> command_;   // while a hook runs
   std::optional<CommandResult> failed_command_;
   bool has_failed_to_link_ = false;
   std::set<ContentId> obsolete_, lacking_pins_;

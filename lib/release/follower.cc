@@ -379,6 +379,8 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
     failure = command ? failure_of(hook, *command) : Failure{summary_of(outcome.error())};
     if (deployment_->has_failed_to_link())
       failure = {"its shared paths cannot be linked; see its log"};
+    if (deployment_->has_skipped_command())
+      failure = {"its command was skipped, since files that it changes cannot be restored"};
   }
   deployment_.reset();
   seeder_->update(*newest_);

@@ -6,11 +6,15 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 #include <map>
 #include <utility>
 
 #include "content/hash_chunks.h"
 #include "net/log.h"
+#include "os/remove_tree.h"
+#include "os/state_file.h"
+#include "release/hook_changes.h"
 #include "storage/files/folders.h"
 #include "storage/records/suspects.h"
 
@@ -19,24 +23,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// It has no files unless this user can read both records.
-Result<InstalledFiles> compare_with_records(const ReleasesFolder& folder, const ContentId& id) {
-  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
-  auto record = manifest ? load_stamps(folder, id, *manifest).value_or({}) : std::nullopt;
-  if (!record) return InstalledFiles();
-  return InstalledFiles::compare(folder.path_of(id), manifest, std::move(record));
-}
-
-// An archive may have modes, such as 0000, that only root can read.
-Bitfield closed_chunks(const InstalledFiles& installed) {
-  const Manifest& manifest = *installed.manifest;
-  Bitfield chunks(manifest.layout().chunk_count());
-  if (!manifest.archive || geteuid() == 0) return chunks;
-
-  for (const ReleaseFile& file : installed.files)
-    if ((manifest.archive->entries[file.entry].mode & S_IRUSR) == 0) file.mark_chunks(chunks);
-  return chunks;
-}
+// Restoring a backup may round a file's time.
+constexpr std::int64_t kCopiedTimeErrorNs = 1'000'000;
 
 // As after `ln -sf ../shared/.env .env`. Its target may not exist yet.
 bool is_linked_file(Looker& release, const fs::path& root, const std::string& path) {
@@ -49,12 +37,17 @@ bool is_linked_file(Looker& release, const fs::path& root, const std::string& pa
 bool links_to_output(const ReleasesFolder& folder, const std::string& path) {
   const fs::path current = folder.path() / "current";
   struct stat switched = {}, link = {}, target = {};
-  if (lstat(current.c_str(), &switched) != 0 || lstat((current / path).c_str(), &link) != 0 ||
-      !S_ISLNK(link.st_mode) || stat((current / path).c_str(), &target) != 0)
+  if (!folder.switch_time_ns() || lstat(current.c_str(), &switched) != 0 ||
+      lstat((current / path).c_str(), &link) != 0 || !S_ISLNK(link.st_mode) ||
+      stat((current / path).c_str(), &target) != 0)
     return false;
 
-  const std::int64_t changed = stamp_of(target).ctime_ns;
-  return stamp_of(switched).ctime_ns <= changed && changed <= stamp_of(link).ctime_ns;
+  const std::int64_t changed = stamp_of(target).ctime_ns, linked = stamp_of(link).ctime_ns;
+  // --shared may create the target, link it and switch within one tick of the clock.
+  const auto id = folder.current();
+  if (linked == stamp_of(switched).ctime_ns && id && may_exist(folder.published_copy(*id)))
+    return false;
+  return stamp_of(switched).ctime_ns <= changed && changed <= linked;
 }
 
 // A hook that has changed only a file's metadata, as by chown, has not edited it. Only the stamp
@@ -76,14 +69,15 @@ Result<std::optional<fs::path>> find_edit(const InstalledFiles& installed, const
   }
 
   touched -= linked;
-  touched -= closed_chunks(installed);
+  touched -= installed.closed_chunks();
   P2P_ASSIGN(const Bitfield intact, check_chunks(manifest, *installed.reader, touched, {}));
   const ChunkIndex bad = touched.next_set_not_in(intact, 0);
   return bad < intact.size() ? std::optional(installed.reader->path_of(bad)) : std::nullopt;
 }
 
-Result<ReleaseChanges> find_accepted_changes(const ReleasesFolder& folder, const fs::path& root,
-                                             const InstalledFiles& installed) {
+// For a release whose hooks were not recorded.
+Result<ReleaseChanges> guess_hook_changes(const ReleasesFolder& folder, const fs::path& root,
+                                          const InstalledFiles& installed) {
   const Manifest& manifest = *installed.manifest;
   const Fd opened = open_folder(root);
   Looker release(opened.get(), root);
@@ -98,8 +92,9 @@ Result<ReleaseChanges> find_accepted_changes(const ReleasesFolder& folder, const
     if (is_restorable) changes.empty_files.push_back(file.entry);
     if (is_linked_file(release, root, entry.path)) {
       file.mark_chunks(linked);
-      const bool is_to_output = links_to_output(folder, entry.path);
-      if (!changes.linked || is_to_output) changes.linked = {root / entry.path, is_to_output};
+      if (!links_to_output(folder, entry.path)) continue;
+      if (!changes.linked_to_output) changes.linked_to_output = {root / entry.path};
+      changes.linked_to_output->entries.push_back(file.entry);
       continue;
     }
     if (!changes.removed) changes.removed = {root / entry.path};
@@ -110,18 +105,54 @@ Result<ReleaseChanges> find_accepted_changes(const ReleasesFolder& folder, const
   return changes;
 }
 
-std::optional<ReleaseChanges::Missing> find_missing(const fs::path& root,
-                                                    const InstalledFiles& installed) {
+Result<std::optional<ReleaseChanges::Missing>> find_missing(
+    const InstalledFiles& installed, const ReleaseTree& tree,
+    const std::optional<PathRecord>& paths) {
+  P2P_ASSIGN(const std::vector<std::size_t> entries, missing_entries(installed, tree, paths));
   std::optional<ReleaseChanges::Missing> missing;
-  for (const ReleaseFile& file : installed.files) {
-    if (file.change != FileChange::kMissing) continue;
-    const std::string& inner = installed.manifest->entries[file.entry].path;
-    const fs::path path = inner.empty() ? root : root / inner;
+  for (const std::size_t entry : entries) {
+    const fs::path path = tree.shown(tree.index_of(entry));
     if (struct stat status{}; lstat(path.c_str(), &status) == 0 || errno != ENOENT)
-      return {{path, true}};
+      return {{{path, true}}};
     if (!missing) missing = {path};
   }
   return missing;
+}
+
+// `installed` has only those rewritten files left that are not known to be intact.
+std::optional<ReleaseChanges::Edited> find_edited(const InstalledFiles& installed,
+                                                  const Bitfield& checked, const Bitfield& bad) {
+  const Layout layout = installed.manifest->layout();
+  const auto is_only_cause = [&](const ReleaseFile& file) {
+    for (ChunkIndex chunk = file.chunks.first; chunk < file.chunks.second; ++chunk)
+      if (bad.test(chunk) &&
+          std::ranges::all_of(installed.spans_of(layout, chunk), [&](const auto& span) {
+            return span.file == &file || span.file->change == FileChange::kNone;
+          }))
+        return true;
+    return false;
+  };
+
+  std::optional<ReleaseChanges::Edited> edited;
+  bool is_named_written = false;
+  for (std::size_t i = 0; i < installed.files.size(); ++i) {
+    const ReleaseFile& file = installed.files[i];
+    if (file.change != FileChange::kRewritten) continue;
+    const bool is_written =
+        installed.record &&
+        std::abs(file.stamp.mtime_ns - installed.record->files[i].stamp().mtime_ns) >
+            kCopiedTimeErrorNs;
+    const bool has_size = installed.has_published_size(file);
+    if (has_size && !file.touches(bad) && (!is_written || file.is_within(checked))) continue;
+
+    if (!edited) edited = {installed.reader->path_of_file(i)};
+    edited->entries.push_back(file.entry);
+    if (edited->is_certain) continue;
+    edited->is_certain = !has_size || is_only_cause(file);
+    if (edited->is_certain || (is_written && !std::exchange(is_named_written, true)))
+      edited->path = installed.reader->path_of_file(i);
+  }
+  return edited;
 }
 
 // check_chunks() does not tell wrong bytes from unreadable ones.
@@ -134,27 +165,39 @@ Error damage_at(const ContentId& id, const InstalledFiles& installed, ChunkIndex
                        installed.reader->path_of(chunk).string());
 }
 
-Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
-  P2P_ASSIGN(InstalledFiles installed, compare_with_records(folder, id));
-  const auto is_new = [](const ReleaseFile& file) { return file.change > FileChange::kRecorded; };
-  if (std::ranges::none_of(installed.files, is_new)) return {};
-
-  HashRecord& record = *installed.record;
-  const Layout layout = installed.manifest->layout();
-  Bitfield chunks(layout.chunk_count());
-  for (std::size_t i = 0; i < installed.files.size(); ++i) {
-    if (!is_new(installed.files[i])) continue;
-    installed.files[i].mark_chunks(chunks);
-    installed.files[i].change = FileChange::kRecorded;
-    record.files[i].withdraw();
+// A release with its records, as far as this user can read them.
+struct RecordedRelease {
+  static Result<RecordedRelease> open(const ReleasesFolder& folder, const ContentId& id,
+                                      const std::shared_ptr<const Manifest>& manifest,
+                                      std::optional<HashRecord> stamps) {
+    P2P_ASSIGN(ReleaseTree tree, ReleaseTree::open(folder, id, *manifest));
+    auto paths = PathRecord::load(folder, id, tree).value_or({});
+    P2P_ASSIGN(InstalledFiles installed,
+               InstalledFiles::compare(folder.path_of(id), manifest, std::move(stamps)));
+    return RecordedRelease{std::move(tree), std::move(paths), std::move(installed)};
   }
 
-  installed.read_recorded_as_zeros();
-  P2P_TRY(hash_readable_chunks(
-      layout, *installed.reader, chunks -= closed_chunks(installed), {},
-      [&](ChunkIndex chunk, const Digest& hash) { record.chunk_hashes[chunk] = hash; }));
-  save_stamps(folder, id, record);
-  return {};
+  ReleaseTree tree;
+  std::optional<PathRecord> paths;
+  InstalledFiles installed;
+};
+
+// The stamps come last: a release without them is verified, and then recorded again.
+Status save_first_records(const ReleasesFolder& folder, const ContentId& id,
+                          const std::shared_ptr<const Manifest>& manifest) {
+  for (const fs::path& earlier : {folder.stamps_of(id), folder.paths_of(id), folder.originals(id)})
+    P2P_TRY(remove_tree(earlier));
+
+  P2P_ASSIGN(const ReleaseTree tree, ReleaseTree::open(folder, id, *manifest));
+  auto paths = PathRecord::take(tree);
+  if (paths) paths->knows_all_hooks = true;
+  warn_unless(paths ? paths->save(folder, id) : paths.error());
+
+  P2P_ASSIGN(const auto files, FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead));
+  P2P_ASSIGN(const auto stamps, files->take_stamps());
+  return save_stamps(folder, id,
+                     {manifest->chunk_bytes, evidence_of_own_writes(stamps), manifest->chunk_hashes,
+                      manifest->cuts});
 }
 
 }  // namespace
@@ -162,12 +205,7 @@ Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
 void record_installation(const ReleasesFolder& folder, const ContentId& id,
                          const std::shared_ptr<const Manifest>& manifest) {
   save_release_manifest(folder, id, *manifest);
-  const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
-  const auto stamps = files ? (*files)->take_stamps() : files.error();
-  if (!stamps) return net::log_warn(stamps.error().message);
-  save_stamps(folder, id,
-              {manifest->chunk_bytes, evidence_of_own_writes(*stamps), manifest->chunk_hashes,
-               manifest->cuts});
+  warn_unless(save_first_records(folder, id, manifest));
 }
 
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
@@ -185,17 +223,25 @@ bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
   return is_suspect(folder.path_of(id)) || (failure && failure != std::errc::not_a_directory);
 }
 
-void record_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
-  if (const Status saved = save_hook_changes(folder, id); !saved)
-    net::log_warn("cannot record what the hook has changed in release ", id.short_hex(), ": ",
-                  saved.error().message);
+void record_harmless_changes(const ReleasesFolder& folder, const ContentId& id) {
+  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
+  auto stamps = manifest ? load_stamps(folder, id, *manifest).value_or({}) : std::nullopt;
+  if (!stamps) return;
+  auto installed = InstalledFiles::compare(folder.path_of(id), manifest, std::move(stamps));
+  warn_unless(installed ? accept_harmless_changes(folder, id, *installed) : installed.error());
 }
 
 bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
-  const auto installed = compare_with_records(folder, id);
-  return !installed || std::ranges::any_of(installed->files, [](const ReleaseFile& file) {
-    return file.change >= FileChange::kRewritten;
-  });
+  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
+  if (!manifest) return false;
+  const auto release =
+      RecordedRelease::open(folder, id, manifest, load_stamps(folder, id, *manifest).value_or({}));
+  if (!release) return true;
+
+  const auto missing = missing_entries(release->installed, release->tree, release->paths);
+  return !missing || !missing->empty() ||
+         std::ranges::count(release->installed.files, FileChange::kRewritten,
+                            &ReleaseFile::change) > 0;
 }
 
 IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
@@ -231,30 +277,37 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
     return ReleaseChanges();
   }
 
-  const fs::path root = folder.path_of(id);
+  warn_unless(end_interrupted_hook(folder, id));
   const auto record = load_stamps(folder, id, **manifest);
-  P2P_ASSIGN(const InstalledFiles installed,
-             InstalledFiles::compare(root, *manifest, record ? *record : std::nullopt));
-  if (auto missing = find_missing(root, installed)) return ReleaseChanges{std::move(missing)};
-  P2P_ASSIGN(ReleaseChanges changes, find_accepted_changes(folder, root, installed));
+  P2P_ASSIGN(RecordedRelease release,
+             RecordedRelease::open(folder, id, *manifest, record ? *record : std::nullopt));
+  InstalledFiles& installed = release.installed;
+  P2P_ASSIGN(auto missing, find_missing(installed, release.tree, release.paths));
+  if (missing) return ReleaseChanges{std::move(missing)};
+
+  ReleaseChanges changes;
+  if (!release.paths || !release.paths->knows_all_hooks)
+    P2P_SET(changes, guess_hook_changes(folder, folder.path_of(id), installed));
 
   Manifest expected = **manifest;
   Bitfield checked(expected.layout().chunk_count(), true);
-  checked -= closed_chunks(installed);
+  checked -= installed.closed_chunks();
   checked -= installed.chunks_with(FileChange::kHarmless);
   if (installed.record) expected.chunk_hashes = installed.record->chunk_hashes;
   installed.read_recorded_as_zeros();
   P2P_ASSIGN(const Bitfield intact, check_chunks(expected, *installed.reader, checked, {}));
 
-  const Bitfield written = installed.chunks_with(FileChange::kRewritten);
-  for (ChunkIndex bad = checked.next_set_not_in(intact, 0); bad < intact.size();
-       bad = checked.next_set_not_in(intact, bad + 1)) {
-    if (!record || !written.test(bad))  // only its stamp shows that a file was rewritten
-      return damage_at(id, installed, bad);
-    if (!changes.rewritten) changes.rewritten = installed.reader->path_of(bad);
-  }
+  // Only its stamp shows that a file was rewritten.
+  Bitfield bad = checked, damaged = checked;
+  bad -= intact;
+  damaged -= intact;
+  if (record) damaged -= installed.chunks_with(FileChange::kRewritten);
+  if (!damaged.none()) return damage_at(id, installed, damaged.next_set(0));
 
-  if (record && !*record && intact.all()) record_installation(folder, id, *manifest);
+  if (installed.trust_within(intact)) warn_unless(save_stamps(folder, id, *installed.record));
+  changes.edited = find_edited(installed, checked, bad);
+  if (record && !*record && intact.all() && !changes.edited && !changes.removed)
+    record_installation(folder, id, *manifest);
   return changes;
 }
 

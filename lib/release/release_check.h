@@ -11,18 +11,18 @@
 
 namespace p2p::release {
 
-// Saves the manifest and the files' stamps of a release that was just fetched. Failures of these
-// two are only logged.
+// Saves the records of a release that is as it was published. Failures of these two are only
+// logged.
 void record_installation(const ReleasesFolder& folder, const ContentId& id,
                          const std::shared_ptr<const Manifest>& manifest);
-// Call it when a hook has ended, with whatever result.
-void record_hook_changes(const ReleasesFolder& folder, const ContentId& id);
+// See accept_harmless_changes().
+void record_harmless_changes(const ReleasesFolder& folder, const ContentId& id);
 
 // Whether one of its installed files was reported as corrupt; see storage/records/suspects.h.
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id);
 
-// Whether a file is missing or rewritten, and not by a hook. Reads no data, and is false for a
-// release without saved stamps.
+// Whether a path may be missing or rewritten, and not by a hook. Reads no data, and is false for a
+// release without a saved manifest.
 bool has_changed_files(const ReleasesFolder& folder, const ContentId& id);
 
 // Tells whether a file or symlink at or below `inner` is known to be as it was published. Paths are

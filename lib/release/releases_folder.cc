@@ -21,6 +21,7 @@
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/download/part_record.h"
+#include "storage/files/file_evidence.h"
 
 namespace p2p::release {
 namespace {
@@ -39,6 +40,8 @@ constexpr std::pair<ReleasesFolder::Before, const char*> kBeforeMarkers[] = {
 constexpr const char* kLock = ".lock";
 // Subject to the umask: several users of one group may deploy to a folder.
 constexpr mode_t kFileMode = 0666;
+// The history is written, synced and renamed within this time.
+constexpr std::int64_t kSlowSyncNs = 60'000'000'000;
 
 Status touch(const fs::path& path) {
   if (Fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, kFileMode))) return {};
@@ -123,8 +126,20 @@ Result<std::vector<ContentId>> ReleasesFolder::kept() const {
 
 bool ReleasesFolder::is_command_pending() const { return may_exist(path_ / kCommandPending); }
 
+std::optional<std::int64_t> ReleasesFolder::switch_time_ns() const {
+  struct stat status {};
+  if (stat((path_ / kHistory).c_str(), &status) != 0) return std::nullopt;
+  const FileStamp history = stamp_of(status);
+  if (history.mtime_ns < history.ctime_ns - kSlowSyncNs) return std::nullopt;
+  return history.mtime_ns;
+}
+
 fs::path ReleasesFolder::served_path(const ContentId& id) const {
   return may_exist(published_copy(id)) ? published_copy(id) : path_of(id);
+}
+
+Fd ReleasesFolder::open_originals(const ContentId& id) const {
+  return Fd(::open(originals(id).c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
 }
 
 Result<ReleasesFolder::Before> ReleasesFolder::before(const ContentId& id) const {
@@ -246,7 +261,8 @@ Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
     path = std::move(retired);
   }
   P2P_TRY(sync_parent_folder(path_of(id)));
-  for (const fs::path& record : {manifest_of(id), stamps_of(id)}) unlink(record.c_str());
+  for (const fs::path& record : {manifest_of(id), stamps_of(id), paths_of(id), shared_list_of(id)})
+    unlink(record.c_str());
   return paths;
 }
 

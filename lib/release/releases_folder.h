@@ -5,7 +5,8 @@
 //   .current.next   a spare symlink to the previous one, so that a rollback needs no space
 //   shared/         data that outlives the releases; see release/shared_paths.h
 //   history         the ids that were current, one per line, newest last
-//   .records/       ID.manifest and ID.stamps verify a release; see also ReleaseSeeder
+//   .records/       ID.manifest and ID.stamps verify a release, ID.paths has the changes of its
+//                   hooks, and ID.shared its shared paths; see also ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
 //   .lock           flock()ed during a change
 //
@@ -13,6 +14,7 @@
 // became current, and readers ignore all lines after the current one.
 #pragma once
 
+#include <cstdint>
 #include <filesystem>
 #include <optional>
 #include <set>
@@ -40,6 +42,12 @@ class ReleasesFolder {
   std::filesystem::path stamps_of(const ContentId& id) const {
     return records() / (id.hex() + ".stamps");
   }
+  std::filesystem::path paths_of(const ContentId& id) const {
+    return records() / (id.hex() + ".paths");
+  }
+  std::filesystem::path shared_list_of(const ContentId& id) const {
+    return records() / (id.hex() + ".shared");
+  }
   std::filesystem::path shared() const { return path_ / "shared"; }
   // A path that is deleted with the release.
   std::filesystem::path beside(const ContentId& id, const std::string& suffix) const {
@@ -51,6 +59,9 @@ class ReleasesFolder {
   }
   // That copy if there is one, or else the release.
   std::filesystem::path served_path(const ContentId& id) const;
+  // The files that --then has changed, as they were before; see release/hook_changes.h.
+  std::filesystem::path originals(const ContentId& id) const { return beside(id, "originals"); }
+  Fd open_originals(const ContentId& id) const;
 
   bool exists() const;
   // False if only some files of the release were fetched.
@@ -62,6 +73,9 @@ class ReleasesFolder {
   // previous(), then the current release if it is there.
   Result<std::vector<ContentId>> kept() const;
   bool is_command_pending() const;
+  // A time of the file system just before the last switch. Nothing if the folder was copied since,
+  // so that the times of its entries tell no order.
+  std::optional<std::int64_t> switch_time_ns() const;
   // The state of --before in the present folder of a release.
   enum class Before { kUnused, kPending, kStarted, kDone };
   Result<Before> before(const ContentId& id) const;

@@ -8,8 +8,11 @@
 #include <cerrno>
 #include <cstdio>
 #include <fstream>
+#include <functional>
 #include <utility>
 
+#include "absl/strings/str_split.h"
+#include "base/shell_word.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
 #include "os/remove_tree.h"
@@ -165,19 +168,192 @@ bool is_linked(const ReleasesFolder& folder, const fs::path& release, const fs::
          fs::equivalent(release / path, folder.shared() / path, ignored);
 }
 
+bool overlap(const fs::path& one, const fs::path& other) {
+  return lies_within(one.native(), other.native()) || lies_within(other.native(), one.native());
+}
+
+Result<fs::path> parse_inner_path(const char* flag, const std::string& text) {
+  fs::path path;
+  for (const fs::path& name : fs::path(text))
+    if (!name.empty() && name != ".") path /= name;
+  if (path.empty() || path.is_absolute() || std::ranges::count(path, fs::path("..")) > 0)
+    return usage_error(flag, " '", text,
+                       "': expected a path inside the release, like log or config/.env");
+  return path;
+}
+
+// `releases` may be a symlink to another disk.
+fs::path link_text(const ReleasesFolder& folder, const fs::path& release, const fs::path& path,
+                   std::error_code& failure) {
+  return fs::relative(folder.path(), (release / path).parent_path(), failure) /
+         folder.shared().filename() / path;
+}
+
+bool is_shared(const ReleasesFolder& folder, const ContentId& id, const fs::path& path) {
+  const fs::path release = folder.path_of(id);
+  const Fd root = open_folder(release);
+  const FileStatus status = Looker(root.get(), release).look(path).value_or(std::nullopt);
+  if (!status || !S_ISLNK(status->st_mode)) return false;
+
+  // The data may be gone.
+  std::error_code ignored;
+  return is_linked(folder, release, path) ||
+         fs::read_symlink(release / path, ignored) == link_text(folder, release, path, ignored);
+}
+
+// The paths of shared/ at which the release has a symlink.
+Result<std::vector<fs::path>> find_symlinks(const ReleasesFolder& folder, const ContentId& id) {
+  std::vector<fs::path> found;
+  std::error_code failure, ignored;
+  for (fs::recursive_directory_iterator
+           each(folder.shared(), fs::directory_options::follow_directory_symlink, failure),
+       end;
+       !failure && each != end; each.increment(failure)) {
+    fs::path path = each->path().lexically_relative(folder.shared());
+    const fs::file_status status = fs::symlink_status(folder.path_of(id) / path, ignored);
+    if (!fs::is_directory(status)) each.disable_recursion_pending();
+    if (fs::is_symlink(status)) found.push_back(std::move(path));
+  }
+
+  if (failure && !is_missing_or_other(failure.value()))
+    return system_error("list", folder.shared(), failure.value());
+  return found;
+}
+
+// ---- FOLDER/.records/ID.shared: the values of --shared, each followed by a NUL ----
+
+std::string encode_shared_list(const std::vector<SharedPath>& paths) {
+  std::string text;
+  for (const SharedPath& each : paths)
+    text += each.path.string() + (each.may_start_empty ? "/" : "") + '\0';
+  return text;
+}
+
+// A full disk must not block a rollback. Without the list, the symlinks tell.
+void save_shared_list(const ReleasesFolder& folder, const ContentId& id,
+                      const std::vector<SharedPath>& paths) {
+  const fs::path file = folder.shared_list_of(id);
+  const std::string text = encode_shared_list(paths);
+  if (read_state_file(file, kMaxHistoryBytes).value_or({}) == text) return;
+  if (const Status saved = write_release_record(file, bytes_of(text)); !saved) {
+    unlink(file.c_str());
+    net::log_debug(saved.error().message);
+  }
+}
+
+// Nothing if an earlier version or another user has installed the release.
+Result<std::optional<std::vector<SharedPath>>> load_shared_list(const ReleasesFolder& folder,
+                                                                const ContentId& id) {
+  const auto text = read_state_file(folder.shared_list_of(id), kMaxHistoryBytes);
+  if (!text && text.error().cause != Cause::kPermissionDenied) return text.error();
+  if (!text || !*text) return {std::nullopt};
+
+  auto list = Sharing::parse(absl::StrSplit(**text, '\0', absl::SkipEmpty()), {});
+  if (!list || encode_shared_list(list->paths) != **text) return {std::nullopt};
+  return {std::move(list->paths)};
+}
+
+// ---- releases without that list ----
+
+enum class LinkMaker { kP2p, kOther, kUnknown };
+
+// Version 0.8 links shared paths before the switch, and saves the published files that they
+// replace. --then runs after the switch.
+LinkMaker guess_link_maker(const ReleasesFolder& folder, const ContentId& id, const fs::path& path,
+                           HookFlags hooks) {
+  const fs::path release = folder.path_of(id);
+  std::error_code ignored;
+  struct stat link {};
+  if (lstat((release / path).c_str(), &link) != 0 ||
+      fs::read_symlink(release / path, ignored) != link_text(folder, release, path, ignored))
+    return LinkMaker::kOther;
+
+  const bool has_shared_files = may_exist(folder.published_copy(id));
+  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
+  const auto is_replaced = [&](const p2p::Entry& entry) {
+    return entry.is_file() && lies_within(entry.path, path.native());
+  };
+  if (!has_shared_files && manifest && std::ranges::any_of(manifest->entries, is_replaced))
+    return LinkMaker::kOther;
+
+  const auto switched = folder.current() == id ? folder.switch_time_ns() : std::nullopt;
+  const std::int64_t linked = stamp_of(link).mtime_ns;
+  if (switched && linked > *switched)
+    return has_shared_files && !hooks.has_then ? LinkMaker::kP2p : LinkMaker::kOther;
+
+  using enum ReleasesFolder::Before;
+  const bool may_be_of_before = hooks.has_before && folder.before(id).value_or(kDone) == kDone;
+  const bool may_be_of_then = hooks.has_then && (!switched || linked == *switched);
+  return has_shared_files || !(may_be_of_before || may_be_of_then) ? LinkMaker::kP2p
+                                                                   : LinkMaker::kUnknown;
+}
+
+struct SharedList {
+  std::vector<SharedPath> paths = {};
+  std::vector<fs::path> doubtful = {};
+};
+
+Result<SharedList> shared_list_of(const ReleasesFolder& folder, const ContentId& id,
+                                  HookFlags hooks) {
+  P2P_ASSIGN(auto recorded, load_shared_list(folder, id));
+  if (recorded) return SharedList{*std::move(recorded)};
+
+  SharedList list;
+  P2P_ASSIGN(const std::vector<fs::path> symlinks, find_symlinks(folder, id));
+  for (const fs::path& path : symlinks) {
+    const LinkMaker maker = guess_link_maker(folder, id, path, hooks);
+    if (maker == LinkMaker::kP2p) list.paths.push_back({path});
+    if (maker == LinkMaker::kUnknown) list.doubtful.push_back(path);
+  }
+  return list;
+}
+
 class SharedLinker {
  public:
   SharedLinker(ReleasesFolder& folder, const ContentId& id, Restore restore)
       : folder_(folder), id_(id), hands_over_(geteuid() == 0 && restore != Restore::kAll) {}
 
-  Status run(std::vector<SharedPath> paths) {
+  Status run(const Sharing& sharing) {
+    // The current release has its own paths already, as its application and hooks have left them.
+    std::vector<SharedPath> paths = sharing.paths;
+    if (folder_.current() == id_) std::erase_if(paths, std::mem_fn(&SharedPath::is_inherited));
     for (const SharedPath& each : paths)
-      if (const Status allowed = check(each); !allowed)
-        return allowed.error().prefixed("cannot share " + each.path.string() + ": ");
+      if (const Status allowed = check(each); !allowed) return refusal(each, allowed.error());
+    const std::vector<SharedPath> all = with_own_paths(sharing);
 
+    for (const fs::path& path : sharing.ended)
+      if (is_shared(folder_, id_, path))
+        P2P_TRY(unlink_beneath(open_folder(release_).get(), path, release_));
     std::erase_if(
         paths, [this](const SharedPath& each) { return is_linked(folder_, release_, each.path); });
-    if (paths.empty()) return {};
+    if (!paths.empty()) P2P_TRY(link_all(paths));
+
+    save_shared_list(folder_, id_, all);
+    return {};
+  }
+
+ private:
+  static Error refusal(const SharedPath& shared, const Error& why) {
+    const std::string path = shared.path.string();
+    if (!shared.is_inherited) return why.prefixed("cannot share " + path + ": ");
+    return why.reworded("cannot share ", path, " as the current release does: ", why.message,
+                        ". To end that, pass --unshare ", shell_word(path));
+  }
+
+  // A kept release may have shared paths that the current one lacks.
+  std::vector<SharedPath> with_own_paths(const Sharing& sharing) const {
+    std::vector<SharedPath> all = sharing.paths;
+    const SharedList own = shared_list_of(folder_, id_, {true, true}).value_or({});
+    for (const SharedPath& each : own.paths)
+      if (is_shared(folder_, id_, each.path) && std::ranges::count(sharing.ended, each.path) == 0 &&
+          std::ranges::none_of(
+              all, [&](const SharedPath& other) { return overlap(each.path, other.path); }))
+        all.push_back(each);
+    return all;
+  }
+
+  Status link_all(const std::vector<SharedPath>& paths) {
+    record_harmless_changes(folder_, id_);
     if (const Status kept = keep_published(paths); !kept)
       net::log_warn("only an agent can serve release ", id_.short_hex(),
                     " from this host: ", kept.error().message);
@@ -185,11 +361,10 @@ class SharedLinker {
       P2P_TRY(start_shared(each.path));
       P2P_TRY(replace_by_link(each.path));
     }
-    record_hook_changes(folder_, id_);
+    record_harmless_changes(folder_, id_);
     return {};
   }
 
- private:
   Status check(const SharedPath& shared) const {
     P2P_TRY(check_way(shared.path));
     const fs::path data = folder_.shared() / shared.path;
@@ -326,10 +501,9 @@ class SharedLinker {
     const fs::path link = release_ / path;
     P2P_TRY(create_folders(link.parent_path()));
 
-    // `releases` may be a symlink to another disk.
     std::error_code failure;
-    const fs::path up = fs::relative(folder_.path(), link.parent_path(), failure);
-    if (!failure) fs::create_symlink(up / folder_.shared().filename() / path, link, failure);
+    const fs::path text = link_text(folder_, release_, path, failure);
+    if (!failure) fs::create_symlink(text, link, failure);
     return failure ? system_error("create", link, failure.value()) : sync_parent_folder(link);
   }
 
@@ -344,46 +518,91 @@ class SharedLinker {
 
 }  // namespace
 
-Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string>& texts) {
-  std::vector<SharedPath> paths;
-  for (const std::string& text : texts) {
-    fs::path path;
-    for (const fs::path& name : fs::path(text))
-      if (!name.empty() && name != ".") path /= name;
-    if (path.empty() || path.is_absolute() || std::ranges::count(path, fs::path("..")) > 0)
-      return usage_error("--shared '", text,
-                         "': expected a path inside the release, like log or config/.env");
-
-    for (const SharedPath& other : paths)
-      if (lies_within(path.native(), other.path.native()) ||
-          lies_within(other.path.native(), path.native()))
+Result<Sharing> Sharing::parse(const std::vector<std::string>& shared,
+                               const std::vector<std::string>& unshared) {
+  Sharing sharing;
+  for (const std::string& text : shared) {
+    P2P_ASSIGN(fs::path path, parse_inner_path("--shared", text));
+    for (const SharedPath& other : sharing.paths)
+      if (overlap(path, other.path))
         return usage_error("--shared ", text, " overlaps --shared ", other.path.string(),
                            "; name only one of them");
-    paths.push_back({std::move(path), text.ends_with('/')});
+    sharing.paths.push_back({std::move(path), text.ends_with('/')});
   }
-  return paths;
+
+  for (const std::string& text : unshared) {
+    P2P_ASSIGN(fs::path path, parse_inner_path("--unshare", text));
+    for (const SharedPath& other : sharing.paths)
+      if (lies_within(path.native(), other.path.native()))
+        return usage_error("--unshare ", text, " contradicts --shared ", other.path.string(),
+                           "; pass only one of them");
+    sharing.ended.push_back(std::move(path));
+  }
+  return sharing;
 }
 
-Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
-                         const std::vector<SharedPath>& paths, Restore restore) {
-  return SharedLinker(folder, id, restore).run(paths);
+Result<Sharing> inherit_shared_paths(const ReleasesFolder& folder, Sharing flags, HookFlags hooks,
+                                     bool is_strict) {
+  const auto current = folder.current();
+  if (!current) return flags;
+  P2P_ASSIGN(SharedList list, shared_list_of(folder, *current, hooks));
+  const auto is_decided = [&](const fs::path& path) {
+    return std::ranges::count(flags.ended, path) > 0 ||
+           std::ranges::any_of(flags.paths, [&](const SharedPath& named) {
+             return lies_within(path.native(), named.path.native());
+           });
+  };
+
+  for (const fs::path& path : list.doubtful)
+    if (is_strict && !is_decided(path))
+      return usage_error("cannot tell whether --shared or a hook has linked ", path.string(),
+                         " of the current release, which an earlier version has installed. Pass "
+                         "--shared ",
+                         shell_word(path.string()), ", or --unshare ", shell_word(path.string()),
+                         " if a hook makes that symlink");
+
+  for (SharedPath& each : list.paths) {
+    if (is_decided(each.path)) continue;
+    const auto is_inside = [&](const fs::path& path) {
+      return lies_within(path.native(), each.path.native());
+    };
+    if (std::ranges::any_of(flags.paths, is_inside, &SharedPath::path) ||
+        std::ranges::any_of(flags.ended, is_inside))
+      return usage_error("the current release shares all of ", each.path.string(),
+                         "; to share only a part of it, pass --unshare ",
+                         shell_word(each.path.string()), ", and --shared for that part");
+    each.is_inherited = true;
+    flags.paths.push_back(std::move(each));
+  }
+  return flags;
 }
 
-void warn_of_unshared_paths(const ReleasesFolder& folder, const ContentId& earlier,
-                            const ContentId& id) {
-  std::error_code failure, ignored;
-  for (fs::recursive_directory_iterator each(folder.shared(), failure), end;
-       !failure && each != end; each.increment(failure)) {
-    const fs::path path = each->path().lexically_relative(folder.shared());
-    if (fs::is_directory(fs::symlink_status(folder.path_of(earlier) / path, ignored))) continue;
+Result<std::vector<fs::path>> begin_unsharing(const ReleasesFolder& folder, const ContentId& id,
+                                              const std::vector<fs::path>& ended, HookFlags hooks) {
+  std::vector<fs::path> own;
+  if (ended.empty()) return own;
+  P2P_ASSIGN(const SharedList list, shared_list_of(folder, id, hooks));
+  for (const SharedPath& each : list.paths)
+    if (std::ranges::count(ended, each.path) > 0) own.push_back(each.path);
 
-    each.disable_recursion_pending();
-    if (is_linked(folder, folder.path_of(earlier), path) &&
-        !fs::equivalent(folder.path_of(id) / path, each->path(), ignored))
-      net::log_warn("this release does not use ", each->path().string(),
+  if (!own.empty()) save_shared_list(folder, id, list.paths);
+  return own;
+}
+
+Status link_shared_paths(ReleasesFolder& folder, const ContentId& id, const Sharing& sharing,
+                         Restore restore) {
+  return SharedLinker(folder, id, restore).run(sharing);
+}
+
+void warn_of_lost_links(const ReleasesFolder& folder, const ContentId& earlier, const ContentId& id,
+                        const std::vector<fs::path>& ended) {
+  std::error_code ignored;
+  for (const fs::path& path : find_symlinks(folder, earlier).value_or({}))
+    if (std::ranges::count(ended, path) == 0 && is_linked(folder, folder.path_of(earlier), path) &&
+        !fs::equivalent(folder.path_of(id) / path, folder.shared() / path, ignored))
+      net::log_warn("this release does not use ", (folder.shared() / path).string(),
                     " as the last one did; to link it, deploy it again with --shared ",
                     path.string());
-  }
 }
 
 }  // namespace p2p::release

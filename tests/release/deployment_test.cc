@@ -70,12 +70,63 @@ TEST_CASE_METHOD(Deploying, "a file that has become a symlink needs no download"
   CHECK(engine.downloads + engine.reads == 0);
 }
 
-TEST_CASE_METHOD(Deploying, "a follower still notices a hook's edit beside a linked file") {
+TEST_CASE_METHOD(Deploying, "a hook's edit beside a linked file is made only once") {
   options.restores = true;
   options.command = in_release("ln -sf ../shared/.env .env && echo more >>version");
   install_both();
   REQUIRE(install(good));
   CHECK(file_text(kept / "version") == "1more\n");
+}
+
+TEST_CASE_METHOD(Deploying, "a hook that has written into a file needs its published bytes") {
+  options.restores = GENERATE(false, true);
+  options.command = in_release("grep -qx sample .env && echo secret >.env");
+  install_both();
+
+  engine.is_online = false;
+  const Result<Outcome> refused = install(good);
+  REQUIRE_FALSE(refused);
+  CHECK(refused.error().code == ErrorCode::kCorrupt);
+  CHECK(deployment->has_skipped_command() == options.restores);
+  CHECK_FALSE(deployment->failed_command());
+  CHECK(folder.current() == (options.restores ? good : bad));
+
+  engine.is_online = true;
+  REQUIRE(install(good));
+
+  // The fetched file is kept.
+  REQUIRE(install(bad));
+  engine.is_online = false;
+  CHECK(install(good));
+}
+
+TEST_CASE_METHOD(Deploying, "an edit is not mistaken for a change by a later hook") {
+  options.command = in_release("echo x >>cache/own");
+  install_both();
+  std::ofstream(kept / "version") << "x";
+  fs::last_write_time(kept / "version", {});
+  REQUIRE(roll_back());
+  CHECK(file_text(kept / "version") == "x");
+  CHECK_THAT(install(good).error().message, Contains("version") && Contains("--overwrite"));
+
+  options.overwrite = true;
+  REQUIRE(install(good));
+  CHECK(file_text(kept / "version") == "1");
+  CHECK(check_release(folder, good));
+  CHECK_FALSE(has_changed_files(folder, good));
+}
+
+TEST_CASE_METHOD(Deploying, "a damaged record of paths blocks only a hook that needs it") {
+  const bool changes_files = GENERATE(false, true);
+  options.command = in_release(changes_files ? "ln -sf version .env" : "true");
+  install_both();
+  const auto manifest = engine.builds[good].manifest;
+  const auto tree = ReleaseTree::open(folder, good, *manifest);
+  REQUIRE(PathRecord::load(folder, good, tree.value()).value());
+
+  fs::resize_file(folder.paths_of(good), fs::file_size(folder.paths_of(good)) - 1);
+  CHECK_FALSE(PathRecord::load(folder, good, tree.value()).value());
+  CHECK(roll_back().has_value() != changes_files);
 }
 
 TEST_CASE_METHOD(Deploying, "missing files come from another release, whatever a hook has edited") {
@@ -151,7 +202,7 @@ TEST_CASE_METHOD(Deploying, "only wrong bytes are called corrupt") {
   CHECK_THAT(roll_back().error().message, Contains("is corrupt"));
 }
 
-TEST_CASE_METHOD(Deploying, "a failed switch takes the restored empty files back") {
+TEST_CASE_METHOD(Deploying, "a failed switch takes the restored files back") {
   options.command = in_release("test -f log/.keep && rm -r log && ln -s ../../data log");
   install_both();
   const fs::path obstacle = folder.path() / ".current.next";

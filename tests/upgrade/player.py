@@ -384,7 +384,7 @@ class Cluster:
     def record_files(self, folder):
         for entry in os.scandir(folder):
             name = SET_ASIDE.sub(".damaged", self.with_names(entry.path.removeprefix(f"{WORK}/")))
-            if name.startswith(("app/.", "shop/.", "followed/.")) or name.endswith(".p2p-part"):  # p2p's own records
+            if name.startswith(("app/.", "shop/.", "followed/.")) or name.endswith((".p2p-part", ".originals")):  # p2p's own records
                 continue
             if entry.is_symlink():
                 state = "link to " + self.with_names(os.readlink(entry))

@@ -14,7 +14,7 @@
 #
 # ID is a release that the hosts have kept, and BAD is the release to roll back. For both, the short id from a summary is enough
 # (8 or more digits). An existing path takes precedence over an id. For `follow`, see docs/names.md.
-# --shared, --before and --then are the flags of `p2p deploy` and `p2p follow`.
+# --shared, --before and --then are the flags of `p2p deploy` and `p2p follow`. So are --unshare PATH and, for `release`, --overwrite.
 # --package may be given twice, with a .deb and an .rpm: each host installs its own format.
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #

@@ -4,8 +4,8 @@
 #
 #   follow.sh FOLDER follow LINK [--shared PATH]... [--before COMMAND] [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]
 #
-#   LINK: the name's link; `-` reads it from stdin. The flags are those of `p2p follow`. The follower uses the host's agent if
-#   there is one, and otherwise the cluster key in /etc/p2p/cluster.key, if that exists.
+#   LINK: the name's link; `-` reads it from stdin. The flags are those of `p2p follow`, such as --unshare PATH. The follower uses
+#   the host's agent if there is one, and otherwise the cluster key in /etc/p2p/cluster.key, if that exists.
 #
 # The script is idempotent. `systemctl disable --now follow-NAME` stops following, and keeps the folder.
 #

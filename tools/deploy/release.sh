@@ -9,7 +9,7 @@
 #
 #   LINK, BAD: `-` reads it from stdin, which keeps it out of the process list. N: how many releases to keep, including the
 #   current one; 3 by default. BAD: a link, an id, or at least its first 8 digits. `release` also takes such an id in place of
-#   LINK, if the host has kept that release. The flags are those of `p2p deploy`.
+#   LINK, if the host has kept that release. The flags are those of `p2p deploy`, and so are --unshare PATH and --overwrite.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
 # of `p2p fetch`.
@@ -55,14 +55,20 @@ case $action in
   status) ;;
   *) usage "unknown action" ;;
 esac
-unread=$# # each --shared moves behind the unread arguments
+unread=$# # each flag that p2p takes as it is moves behind the unread arguments
 while [ "$unread" -gt 0 ] && [ "$1" != -- ]; do
   case $1 in
     --keep) keep=${2:-} ;;
     --then) command=${2:-} ;;
     --before) before=${2:-} ;;
-    --shared) [ "$action" = serve ] || set -- "$@" "--shared=${2:-}" ;;
-    *) usage "only --keep, --shared, --before and --then may come before --" ;; # $1 may be a secret
+    --shared | --unshare) [ "$action" = serve ] || set -- "$@" "$1=${2:-}" ;;
+    --overwrite)
+      [ "$action" = serve ] || set -- "$@" "$1"
+      shift
+      unread=$((unread - 1))
+      continue
+      ;;
+    *) usage "only --keep, --shared, --unshare, --overwrite, --before and --then may come before --" ;; # $1 may be a secret
   esac
   [ "$unread" -ge 2 ] || usage "$1 needs a value"
   shift 2

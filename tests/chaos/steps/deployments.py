@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import signal
 import time
 
@@ -53,6 +54,15 @@ def kill_after(host, delay, *arguments):
     host.check_exit(process.finish(0))
 
 
+def is_running(script):
+    """A hook outlives a deployment that is killed."""
+    for command in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if script.encode() in command.read_bytes():
+                return True
+    return False
+
+
 @step(0.4, host=HOSTS, how=("fails", "killed"), keep=("2", "1"))
 def deploy_with_failing_before(world, host, how, keep):
     with application(world, host) as (folder, links):
@@ -89,7 +99,7 @@ def deploy_with_shared_data(world, host, kill):
             check(read_tree(folder / "current/conf/env") == {"": b"0"}, BYTES, "a release does not see a shared file")
 
         for link in links:
-            release = ["deploy", folder, "release", link, "--keep", "2", *SHARED]
+            release = ["deploy", folder, "release", link, "--keep", "2", *SHARED * (link == links[0])]
             if kill.endswith("ms"):
                 kill_after(host, kill, *release)
             elif kill != "never":
@@ -103,36 +113,57 @@ def deploy_with_shared_data(world, host, kill):
         check((folder / "current").resolve().name == content_id(links[1]), ORDERS, "a rollback misses the previous release")
         use_data()
 
-        host.transfer("deploy", folder, "release", links[0], "--keep", "1", *SHARED, must=True)
+        host.transfer("deploy", folder, "release", links[0], "--keep", "1", must=True)
         check(not (folder / "releases" / content_id(links[1])).exists(), LIVENESS, "a release with shared paths is not pruned")
         use_data()
 
 
-@step(0.3, host=HOSTS, log=("empty", "filled"), hook=("links", "moves", "links_file"))
-def roll_back_with_changing_hook(world, host, log, hook):
-    """The first two hooks destroy the data if they run on what they have left behind."""
+@step(0.4, host=HOSTS, log=("empty", "filled"), hook=("links", "moves", "links_file", "renders", "overwrites"),
+      kill=("never", "10ms", "30ms", "100ms"))
+def roll_back_with_changing_hook(world, host, log, hook, kill):
+    """Most of these hooks destroy the data if they run on what they have left behind."""
     with application(world, host, has_empty_log=log == "empty") as (folder, links):
         data = folder / "data"
         script = {"links": f"rm -rf log/; ln -s {data} log", "moves": f"rm -f {data}/env; mv conf/env {data}/",
-                  "links_file": f"ln -sf {data}/env conf/env"}[hook]
+                  "links_file": f"ln -sf {data}/env conf/env", "renders": f"cat conf/env >{data}/env; ln -sf {data}/env conf/env",
+                  "overwrites": f"cat conf/env >{data}/env; echo used >conf/env"}[hook]
         then = ("--then", f'cd "$P2P_RELEASE_PATH" || exit; {script}')
         write_tree(data, {"env": b"data"})
-
-        def check_current(number):
-            check((folder / "current").resolve().name == content_id(links[number]), ORDERS, "another release is current")
-            check((data / "env").exists(), DESTROYS, "a hook has run again without its input")
-
         for link in links[:2]:
             host.transfer("deploy", folder, "release", link, *then, must=True)
 
-        can_return = hook == "links_file" or (log, hook) == ("empty", "links")
-        process = host.run("deploy", folder, "rollback", content_id(links[1]), *then)
-        check(process.code == (OK if can_return else CORRUPT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
-        check_current(0 if can_return else 1)
-
+        rollback = ("deploy", folder, "rollback", content_id(links[1]), *then)
+        if kill != "never":
+            kill_after(host, kill, *rollback)
+            check(eventually(lambda: not is_running(script)), LIVENESS, "a hook does not end")
+        host.transfer(*rollback, must=True)
         host.transfer("deploy", folder, "release", links[0], *then, must=True)
-        check_current(0)
-        check(hook == "moves" or (data / "env").read_bytes() == b"data", DESTROYS, "p2p has written through a hook's symlink")
+
+        check((folder / "current").resolve().name == content_id(links[0]), ORDERS, "another release is current")
+        expected = {"env": b"data" if hook.startswith("links") else b"0"}
+        check(read_tree(data) == expected, DESTROYS, "a hook has run again without its input", summary(read_tree(data)))
+
+
+@step(0.3, host=HOSTS, current=YES_NO, kill=("never", "10ms", "30ms", "100ms"))
+def deploy_edited_release(world, host, current, kill):
+    with application(world, host) as (folder, links):
+        release = ("deploy", folder, "release", links[0])
+        host.transfer(*release, must=True)
+        first = (folder / "current").resolve()
+        expected = read_tree(first)
+        remove(first / "conf/env")
+        write_tree(first, {"conf/env": b"edited"})
+        if current == "no":
+            host.transfer("deploy", folder, "release", links[1], must=True)
+
+        state, process = state_of(folder), host.run(*release)
+        check(process.code == CORRUPT and state_of(folder) == state, EXIT_CODE, "an edited release is accepted", process)
+        if kill != "never":
+            kill_after(host, kill, *release, "--overwrite")
+        host.transfer(*release, "--overwrite", must=True)
+        check(read_tree(first) == expected, BYTES, "--overwrite does not restore a release", summary(read_tree(first)))
+        kept = {path.read_bytes() for path in folder.glob("releases/.*.replaced-*/conf/env")}
+        check(kept == {b"edited"}, DESTROYS, "--overwrite loses an edit", kept)
 
 
 @step(0.4, host=HOSTS, way=("rollback", "release"), shares=YES_NO, kill=("never", "10ms", "30ms", "100ms"))

@@ -3,9 +3,8 @@
 import os
 import shutil
 
-from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, UNREACHABLE, USAGE, flip_bytes
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE, flip_bytes
 from tests.kit.hosts import Host, Hosts, wait_release
-from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 SHARED = ("--shared", "log", "--shared", "config/.env", "--shared", "tmp/uploads/")
@@ -67,33 +66,18 @@ class Hooks(Applications):
         seeder, self.links[1] = self.seed(self.build(1))
         self.two_releases("--then", self.CHANGES)
         seeder.stop()
-        self.assertIn("using the modified copy", self.deploy("release", 1))
-        self.assertEqual(self.version(), 1)
-
-    def test_a_hook_does_not_run_again_without_the_files_that_it_has_moved(self):
-        hook = ("--then", f'rm -rf {self.folder}/www; mv "$P2P_RELEASE_PATH/config" {self.folder}/www; true')
-        seeder, self.links[1] = self.seed(self.build(1), listen=reserved_address())
-        self.two_releases(*hook)
-        self.assertIn("--then may need", self.deploy("rollback", 2, *hook, code=CORRUPT))
-        seeder.stop()
-        self.deploy("release", 1, *hook, "--stall-timeout", "1s", code=UNREACHABLE)
-        self.assertEqual((self.version(), (self.folder / "www/.env").read_text()), (2, "2\n"))
-
-        del self.links[1]
-        self.deploy("release", 1, *hook)
-        self.assertEqual((self.version(), (self.folder / "www/.env").read_text()), (1, "1\n"))
+        self.deploy("release", 1)
+        self.assertEqual((self.version(), (self.current / "config/.env").read_text()), (1, "secret\n"))
 
     def test_a_hook_does_not_run_again_on_its_own_symlink(self):
-        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && rm -rf log/; ln -s ../../shared/log log')
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && rm -rf log/ tmp/; ln -s ../../shared/log log; ln -s ../../shared/log tmp')
         (log := self.shared / "log/app.log").parent.mkdir(parents=True)
         log.touch()
-        self.two_releases(*hook)
-        self.assertIn("--then may need", self.deploy("rollback", 2, *hook, code=CORRUPT))
-
-        (self.build(3) / "log/README").write_text("")
-        for action, number in (("release", 3), ("release", 2), ("rollback", 2)):
+        for number in (1, 2, 3):
+            (self.build(number) / "tmp").mkdir()
+        for action, number in (("release", 1), ("release", 2), ("rollback", 2), ("release", 3), ("release", 1)):
             self.deploy(action, number, *hook)
-        self.assertEqual((self.version(), os.listdir(self.current / "log")), (3, [log.name]))
+        self.assertEqual((self.version(), os.listdir(self.current / "log")), (1, [log.name]))
 
     def test_restored_files_and_folders_have_the_modes_of_an_installation(self):
         hook = ("--then", 'cd "$P2P_RELEASE_PATH" && stat -c %a config config/.env >modes && rm -r config && ln -s log config')
@@ -116,12 +100,13 @@ class Hooks(Applications):
             shutil.rmtree(self.app)
 
     def test_a_symlink_that_no_hook_has_made_is_never_removed(self):
-        (self.build(1) / "log/README").write_text("")
-        first = self.two_releases()
-        shutil.rmtree(first / "log")
-        (first / "log").symlink_to("../../shared/log")
-        self.deploy("rollback", 2, "--then", "true", code=CORRUPT)
-        self.assertTrue((first / "log").is_symlink())
+        hook = ("--then", 'rm "$P2P_RELEASE_PATH/log/README"')
+        first = self.two_releases(*hook)
+        (first / "log").rmdir()
+        (outside := self.folder / "outside").mkdir()
+        (first / "log").symlink_to(outside)
+        self.assertIn("is no folder", self.deploy("rollback", 2, *hook, code=CORRUPT))
+        self.assertEqual((os.readlink(first / "log"), os.listdir(outside)), (str(outside), []))
 
     def test_a_release_with_shared_or_before_returns_as_it_is(self):
         for flags in (("--before", self.CHANGES), ("--shared", "log")):
@@ -245,11 +230,43 @@ class Shared(Applications):
         (other / "log/app.log").unlink()
         self.assertIn(f"has not installed {other}", self.deploy("release", 1, *SHARED))
 
-    def test_a_forgotten_flag_gets_a_warning_and_blocks_no_rollback(self):
+    def test_shared_paths_stay_until_they_are_ended(self):
         self.deploy("release", 1, *SHARED)
-        self.assertIn("--shared config/.env", self.deploy("release", 2))
-        (self.current / "log/app.log").write_text("astray")
-        self.assertIn("log/app.log", self.deploy("rollback", 2, *SHARED))
+        for action, number, *flags in (("release", 2), ("release", 3, "--shared", "db/"), ("rollback", 3), ("release", 4)):
+            self.assertNotIn("warning", self.deploy(action, number, *flags))
+            self.assertTrue(all((self.current / name).is_symlink() for name in ("log", "config/.env", "tmp/uploads")))
+        self.assertTrue((self.current / "db").is_symlink())
+
+        self.assertNotIn("warning", self.deploy("release", 5, "--unshare", "log") + self.deploy("release", 6))
+        self.assertEqual([(top / "log/README").read_text() for top in (self.current, self.shared)], ["6\n", "1\n"])
+        self.assertTrue((self.current / "config/.env").is_symlink())
+
+    def test_a_kept_release_gets_back_what_was_published_at_an_ended_path(self):
+        seeder, self.links[1] = self.seed(self.build(1))
+        self.two_releases(*SHARED)
+        seeder.stop()
+        (self.shared / "config/.env").write_text("production")
+        self.deploy("rollback", 2, "--unshare", "config/.env")
+        self.deploy("release", 1, "--unshare", "log/", "--unshare", "tmp/uploads")
+        self.assertEqual([path for path in self.current.rglob("*") if path.is_symlink()], [])
+        self.assertEqual([(self.current / name).read_text() for name in ("config/.env", "log/README")], ["1\n", "1\n"])
+        self.assertEqual((self.shared / "config/.env").read_text(), "production")
+
+        (self.current / "log/README").write_text("edited")
+        self.deploy("release", 1, code=CORRUPT)
+
+    def test_flags_that_contradict_the_shared_paths_are_refused(self):
+        self.deploy("release", 1, *SHARED)
+        for flags in (("--shared", "log", "--unshare", "log"), ("--unshare", ".."), ("--shared", "log/README"), ("--unshare", "log/README")):
+            self.assertIn("--unshare", self.deploy("release", 2, *flags, code=USAGE))
+        self.deploy("release", 2, "--shared", "config")
+
+    def test_the_symlink_of_a_hook_is_not_taken_over(self):
+        (self.shared / "db").mkdir(parents=True)
+        hook = ("--then", 'ln -sT ../../shared/db "$P2P_RELEASE_PATH/db"')
+        self.two_releases(*hook)
+        self.deploy("release", 2, "--unshare", "db")
+        self.assertIn("--shared db", self.deploy("release", 3))
 
     def test_a_link_deletes_no_unpublished_data(self):
         first = self.two_releases()
@@ -297,6 +314,21 @@ class Following(Applications):
             self.assert_files(self.build(1), self.folder / name / "got")
             self.follower.stop()
             self.follower = self.web.follow(self.name, self.app, *SHARED)
+
+    def test_a_follower_keeps_the_shared_paths(self):
+        self.follow_first(*SHARED)
+        self.follower.stop()
+        self.follower = self.web.follow(self.name, self.app, "--unshare", "log")
+        self.serve_name(self.build(2))
+        wait_release(self.follower, 2)
+        self.assertEqual([(self.current / name).is_symlink() for name in ("log", "config/.env")], [False, True])
+
+    def test_a_follower_skips_a_hook_that_would_do_harm(self):
+        then = 'cd "$P2P_RELEASE_PATH" && cat version >>../../ran && echo x >server && grep -qx 1 version'
+        self.follow_first("--rollback-on-failure", "--then", then)
+        self.serve_name(self.build(2))
+        self.wait_log("its command was skipped, since", 2)
+        self.assertEqual((self.version(), (self.app / "ran").read_text().count("1")), (1, 1))
 
     def test_a_failed_before_is_reported_and_the_next_release_follows(self):
         self.follow_first("--before", 'echo "$P2P_PREVIOUS_RELEASE_NUMBER>$P2P_RELEASE_NUMBER" >../../ran; ! grep -qx 2 version')

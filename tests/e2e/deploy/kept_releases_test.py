@@ -1,15 +1,16 @@
 """The return to a kept release whose files have changed, a --before that meets a new order, and the messages about both."""
 
 import os
+import pathlib
 import pty
 import re
 import shutil
 import subprocess
 import unittest
 
-from tests.e2e.deploy.applications_test import SHARED, Applications
+from tests.e2e.deploy.applications_test import BYTECODE, SHARED, Applications
 from tests.e2e.upgrade.released_test import OLD, WithLastRelease
-from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, UNREACHABLE, flip_bytes
+from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import MIB, wait_release
 from tests.kit.waiting import DEADLINE, wait_until
 
@@ -80,8 +81,7 @@ class LinkedFile(Kept):
 
     def assert_returns(self, first, change):
         (first / "own").touch()
-        self.assertNotRegex(said := change(), "(?i)fetch(ed|ing)|corrupt|modified|putting back")
-        self.assertIn("finds a symlink", said)
+        self.assertNotRegex(change(), "(?i)fetch(ed|ing)|corrupt|modified|putting back")
         self.assertEqual((self.current.resolve(), (first / "own").exists()), (first, True))
         self.assertEqual(((first / "config/.env").read_text(), self.ran()), ("production", ["1", "2", "1"]))
 
@@ -114,10 +114,11 @@ class LinkedFile(Kept):
         self.change("release", self.links[1], *self.hook)
         self.assertEqual(rendered.read_text(), "".join((self.build(1) / name).read_text() for name in ("version", "config/.env")))
 
-    def test_a_rollback_warns_of_such_a_hook(self):
-        self.render_settings()
+    def test_a_rollback_with_such_a_hook(self):
+        rendered = self.render_settings()
         self.install()
-        self.assertIn("a file that --then writes", self.roll_back("--then", "true"))
+        self.roll_back(*self.hook)
+        self.assertEqual(rendered.read_text(), "1\n1\n")
 
     def test_an_edit_of_the_links_target_changes_nothing(self):
         first = self.install()
@@ -143,6 +144,40 @@ class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
     def order_first_again(self):
         self.serve_name(self.build(1))  # --rollback needs a seeder, and the released one has ended
 
+    def test_a_rollback_with_such_a_hook(self):
+        rendered = self.render_settings()
+        self.install()
+        self.assertIn("leave out --then", self.roll_back(*self.hook, code=CORRUPT))
+        self.assertEqual((self.version(), rendered.read_text()), (2, "2\n2\n"))
+        self.roll_back()
+
+
+class SharedPathsOfLastRelease(Kept, WithLastRelease):
+    def install(self, *flags):
+        with self.by(OLD):
+            self.deploy("release", 1, *flags)
+
+    def test_they_are_kept(self):
+        self.install(*SHARED)
+        self.deploy("release", 2, *MIGRATE, "--then", "true")
+        self.assertTrue(all((self.current / name).is_symlink() for name in ("log", "config/.env", "tmp/uploads")))
+
+    def test_the_symlinks_of_a_hook_are_left_to_it(self):
+        (data := self.shared / "log/data").parent.mkdir(parents=True)
+        data.touch()
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && rm -rf log/; ln -s ../../shared/log log')
+        self.install(*hook)
+        self.deploy("release", 2, *hook)
+        self.assertIn("--then may need", self.roll_back(*hook, code=CORRUPT))
+        self.assertTrue(data.exists())
+
+    def test_the_user_says_whose_a_doubtful_symlink_is(self):
+        self.install("--shared", "db/", *MIGRATE)
+        self.assertIn("Pass --shared db, or --unshare db", self.deploy("release", 2, *MIGRATE, code=USAGE))
+        self.deploy("release", 2, "--shared", "db", *MIGRATE)
+        self.deploy("release", 3, *MIGRATE)
+        self.assertTrue((self.current / "db").is_symlink())
+
 
 class LinkedFileOf9568d6f(LinkedFileOfLastRelease):
     commit = "9568d6f"
@@ -150,6 +185,119 @@ class LinkedFileOf9568d6f(LinkedFileOfLastRelease):
 
 class LinkedFileOfdb85a9e(LinkedFileOfLastRelease):
     commit = "db85a9e"
+
+
+class RepeatedHook(Kept):
+    def then(self, script):
+        return "--then", f'cd "$P2P_RELEASE_PATH" && cat config/.env >../../seen && {script}'
+
+    def seen(self):
+        return (self.app / "seen").read_text()
+
+    def tree(self):
+        return {path: path.is_file() and path.read_bytes() for path in self.app.rglob("*")}
+
+    def test_it_finds_the_files_as_they_were_after_before(self):
+        before = ("--before", "echo migrated >>config/.env && chmod 640 config/.env")
+        for flags, expected in (((), "1\n"), (before, "1\nmigrated\n"), (("--shared", "log", *before), "1\nmigrated\n")):
+            for script in ("mv config ../../moved-$$", "sed -i s/1/x/ config/.env", "echo more >>config/.env", "ln -sf ../version config/.env"):
+                with self.subTest(flags=flags, script=script):
+                    shutil.rmtree(self.app, ignore_errors=True)
+                    hook = self.then(f"stat -c %a config/.env >../../mode && {script}")
+                    self.two_releases(*flags, *hook)
+                    mode = (self.app / "mode").read_text()
+                    self.assertNotIn("warning", self.roll_back(*hook))  # it has no link, and so no peer
+                    self.assertEqual((self.version(), self.seen(), (self.app / "mode").read_text()), (1, expected, mode))
+
+    def test_an_overwritten_file_needs_a_peer_once(self):
+        hook = self.then("echo x >config/.env")
+        self.two_releases(*hook)
+        before = self.tree()
+        self.assertIn("config/.env", self.roll_back(*hook, code=CORRUPT))
+        self.assertEqual(self.tree(), before)
+
+        for change in (lambda: self.deploy("release", 1, *hook), lambda: self.roll_back(*hook)):
+            change()
+            self.assertEqual(self.seen(), "1\n")
+            self.deploy("release", 2, *hook)
+
+    def test_another_hook_gets_the_release_as_it_is(self):
+        hook = self.then("sed -i s/$/x/ config/.env")
+        self.two_releases(*hook)
+        self.roll_back(*self.then("true"))
+        self.assertEqual(self.seen(), "1x\n")
+        self.deploy("release", 2)
+        self.roll_back(*hook)
+        self.assertEqual(self.seen(), "1\n")
+
+    def test_a_retry_after_a_failure_or_a_kill(self):
+        for end, code in (("false", FAILED), ("kill -KILL $PPID", -9)):
+            hook = self.then(f"rm config/.env && test -e ../../go || {end}")
+            self.deploy("release", 1, *hook, code=code)
+            (self.app / "go").touch()
+            self.change("release", self.current.resolve().name, *hook)
+            self.assertEqual(self.seen(), "1\n")
+            shutil.rmtree(self.app)
+
+    def test_a_later_edit_of_its_output_is_moved_aside(self):
+        hook = self.then("sed -i s/$/x/ config/.env")
+        (self.two_releases(*hook) / "config/.env").write_text("by hand")
+        self.assertEqual(pathlib.Path(re.search(r"moved .* to (\S+),", self.roll_back(*hook))[1]).read_text(), "by hand")
+
+    def test_a_hook_that_changes_no_data_leaves_nothing_behind(self):
+        hook = self.then("touch server && chmod 600 version")
+        self.two_releases(*hook)
+        self.assertNotIn("restoring", self.roll_back(*hook))
+        self.assertEqual(list(self.app.glob("releases/.*")), [])
+
+    def test_a_release_that_is_one_file(self):
+        for number in (1, 2):
+            self.links[number] = self.seed(self.build(number) / "version")[1]
+        hook = ("--then", 'sed -i s/$/x/ "$P2P_RELEASE_PATH"')
+        self.two_releases(*hook)
+        self.roll_back(*hook)
+        self.assertEqual(self.current.read_text(), "1x\n")
+
+
+class EditedFiles(Kept):
+    def test_a_release_names_the_file_and_overwrite_restores_it(self):
+        for text in ("x\n", "longer\n"):
+            for is_current in (True, False):
+                with self.subTest(text=text, is_current=is_current):
+                    self.deploy("release", 1, *MIGRATE)
+                    (self.current / BYTECODE).write_text(text)
+                    (file := self.current.resolve() / "server").write_text(text)
+                    self.deploy("release", 1 if is_current else 2, code=CORRUPT if is_current else OK)
+                    self.assertRegex(self.deploy("release", 1, code=CORRUPT), f"{file}.*--overwrite")
+                    self.assertEqual((self.version(), file.read_text()), (1 if is_current else 2, text))
+
+                    aside = re.search(r"moved .* to (\S+),", self.deploy("release", 1, "--overwrite"))[1]
+                    self.assertEqual((self.version(), file.read_text(), pathlib.Path(aside).read_text()), (1, "1\n", text))
+        self.assertEqual(self.ran(), ["1"])
+
+    def test_a_rollback_keeps_an_edit_and_its_hook_does_not_hide_it(self):
+        hook = ("--then", 'sed -i s/$/x/ "$P2P_RELEASE_PATH/config/.env"')
+        (self.two_releases(*hook) / "server").write_text("x\n")
+        self.assertIn("the changes are kept", self.roll_back(*hook))
+        self.assertIn("server", self.deploy("release", 1, *hook, code=CORRUPT))
+
+    def test_what_is_no_edit(self):
+        self.deploy("release", 1, *SHARED)
+        for name in (BYTECODE, "config/.env", "log/README", "added"):
+            (self.current / name).write_text("written")
+        (self.current / "server").unlink()
+        (self.current / "server").symlink_to("added")
+        (self.current / "version").touch()
+        self.assertNotIn("warning", self.deploy("release", 1))
+
+    def test_the_current_release_gets_its_missing_paths_back(self):
+        (self.build(1) / "empty").mkdir()
+        (self.build(1) / "link").symlink_to("server")
+        self.deploy("release", 1, "--before", "chmod 710 cache && chmod 600 cache/routes")
+        subprocess.run(["rm", "-r", "cache", "empty", "link"], cwd=self.current, check=True)
+        self.deploy("release", 1)
+        self.assert_same(self.build(1), self.current.resolve())
+        self.assertEqual([(self.current / name).stat().st_mode & 0o777 for name in ("cache", "cache/routes")], [0o710, 0o600])
 
 
 class MissingFiles(Kept):
@@ -296,7 +444,7 @@ class MissingFiles(Kept):
         self.web.restart_agent()
         self.assert_put_back(self.roll_back(*MIGRATE))
 
-    def test_a_failed_switch_takes_restored_empty_files_back(self):
+    def test_a_failed_switch_takes_restored_files_back(self):
         hook = ("--then", 'cd "$P2P_RELEASE_PATH" && rm -r log && ln -s ../../shared/log log')
         (self.build(1) / "log/README").write_text("")
         first = self.two_releases(*hook)
@@ -430,6 +578,12 @@ class Owners(Kept):
         owners = self.owners(self.shared)
         self.assertEqual([owners[path] for path in ("log", "log/out", "config/.env", "config")], 3 * [self.APPLICATION] + [self.OTHER])
         self.assertEqual(self.owners(outside), {".": self.OTHER, "uploads": (0, 0)})
+
+    def test_restored_paths_have_the_owners_that_before_has_given_them(self):
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && stat -c %u:%g:%a config config/.env >../../seen && chown -R 0 . && rm -r config')
+        self.two_releases("--before", "chown -R 4321:4322 config && chmod 2750 config && chmod 440 config/.env", *hook)
+        self.roll_back(*hook)
+        self.assertEqual((self.app / "seen").read_text().split(), ["4321:4322:2750", "4321:4322:440"])
 
     def test_same_owner_keeps_the_owners_of_an_archive(self):
         self.create(self.shared, self.APPLICATION)

@@ -85,8 +85,19 @@ class Scripts(MockPrograms):
         self.assertEqual(self.current(), "1")
 
     def test_a_warning_is_shown_after_a_success(self):
-        self.deploy("release", self.version(0)[1], "--shared", "uploads/")
+        (self.app / "shared/uploads").mkdir(parents=True)
+        self.deploy("release", self.version(0)[1], "--then", f"ln -s ../../shared/uploads {self.app}/current/")
         self.assertRegex(self.deploy("release", self.version(1)[1]), "web-1: .*warning: .*--shared uploads")
+
+    def test_shared_paths_are_kept_and_edits_are_refused(self):
+        for number, (flags, is_shared) in enumerate(((("--shared", "uploads/"), True), ((), True), (("--unshare", "uploads"), False))):
+            self.deploy("release", link := self.version(number)[1], *flags)
+            self.assertEqual((self.app / "current/uploads").is_symlink(), is_shared)
+
+        (self.app / "current/number").write_text("edited")
+        self.assertIn("exit code 8", self.deploy("release", link, code=FAILED))
+        self.assertIn("moved the edited", self.deploy("release", link, "--overwrite", "--keep", "2"))
+        self.assertEqual(self.current(), "2")
 
     def test_the_output_of_hooks_goes_to_stderr(self):
         (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
@@ -214,9 +225,15 @@ class Playbooks(MockPrograms):
         self.assertIn('"reloaded"', self.play("rollback.yml", p2p_bad=second, p2p_then=then))
 
     def test_without_a_hook_only_warnings_are_shown(self):
-        self.release("release", self.version(0)[1], "--shared", "uploads/")
+        (self.app / "shared/uploads").mkdir(parents=True)
+        self.release("release", self.version(0)[1], "--then", f"ln -s ../../shared/uploads {self.app}/current/")
         said = self.play("release.yml", p2p_link=self.version(1)[1])
         self.assertRegex(said, r'"msg": \[\s*"p2p [0-9:.]+ warning: .*--shared uploads.*"\s*\]')
+
+    def test_shared_paths_stay_until_p2p_unshare_ends_them(self):
+        self.release("release", self.version(0)[1], "--shared", "uploads/", "--shared", "db/")
+        self.play("release.yml", p2p_link=self.version(1)[1], p2p_unshare=["db"])
+        self.assertEqual([(self.app / "current" / name).is_symlink() for name in ("uploads", "db")], [True, False])
 
     def test_ansible_passes_the_flags(self):
         self.mock_p2p("programs")

@@ -122,12 +122,13 @@ class Links(Hosts):
         corrupt(self, self.folder / "app/current/b.bin")
         self.host.run(*deploy)
 
-    def test_deploy_warns_of_a_current_release_that_lacks_a_file(self):
+    def test_deploy_repairs_a_current_release_that_lacks_a_file(self):
         deploy = ("deploy", self.folder / "app", "release", self.link, *self.network_flags)
         for _ in range(2):
             self.assertNotIn("warning", self.host.run(*deploy).error_text())
         (self.folder / "app/current/b.bin").unlink()
-        self.assertIn("deleted after its installation", self.host.run(*deploy).error_text())
+        self.assertIn("putting back", self.host.run(*deploy).error_text())
+        self.assert_files(self.source, self.folder / "app/current")
 
     def test_deploy_does_not_confirm_a_part_that_verify_has_found_corrupt(self):
         deploy = ("deploy", self.folder / "app", "release", self.link, "--only", "b.bin", *self.network_flags)

@@ -2,7 +2,7 @@
 #
 #   ansible-playbook -i inventory.ini follow.yml -e p2p_name_link='p2p://app@...' -e p2p_folder=/srv/app -e p2p_then='systemctl restart app'
 #
-# p2p_shared and p2p_before are optional; see roles/p2p/defaults/main.yml.
+# p2p_shared, p2p_unshare and p2p_before are optional; see roles/p2p/defaults/main.yml.
 
 - name: Follow a name
   hosts: p2p_hosts
@@ -24,6 +24,7 @@
       ansible.builtin.command:
         argv: "{{ ['/usr/local/lib/p2p-follow.sh', p2p_folder, 'follow', '-', '--keep', p2p_keep | string]
           + (['--shared'] | product([p2p_shared | default([])] | flatten | select) | flatten)
+          + (['--unshare'] | product([p2p_unshare | default([])] | flatten | select) | flatten)
           + (['--before', '$BEFORE_COMMAND'] if p2p_before | default('') else [])
           + (['--then', p2p_then] if p2p_then else []) + p2p_follow_flags }}"
         stdin: "{{ p2p_name_link }}"

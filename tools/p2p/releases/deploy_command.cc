@@ -334,7 +334,8 @@ void add_deploy(CommandSpec& app, Run& run) {
       ->inherits("fetch")
       ->group(FlagGroup::kNetwork);
   add_flag_option(*command, "--overwrite", options->overwrite,
-                  "Replace an incomplete copy of the release")
+                  "Restore published files that were edited, and move the edited ones aside; also "
+                  "replace an incomplete copy of the release")
       ->inherits("fetch")
       ->group(FlagGroup::kWriting);
   add_flag_option(*command, "--pin", options->pin,

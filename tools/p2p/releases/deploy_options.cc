@@ -65,7 +65,7 @@ Result<release::DeployOptions> InstallOptions::for_deployment() const {
       .keep = keep, .command = then, .timeout = from_seconds(timeout_seconds), .copy = copy};
   if (same_owner) options.restore = Restore::kAll;
   options.before = before;
-  P2P_SET(options.shared, release::parse_shared_paths(shared));
+  P2P_SET(options.sharing, release::Sharing::parse(shared, unshared));
   options.part = part;
   options.older.assign(older.begin(), older.end());
   return options;
@@ -76,8 +76,12 @@ void add_install_options(CommandSpec& command, InstallOptions& options) {
                  "Shell command to run in a new release before the switch, like a migration; if it "
                  "fails, the current release stays");
   add_own_option(command, "--shared PATH", &options.shared,
-                 "Make this path of each release a symlink into the folder's shared/. It starts as "
+                 "Make this path of this and all later releases a symlink into the folder's "
+                 "shared/. It starts as "
                  "a copy from the release, or empty if it ends in '/'");
+  add_own_option(command, "--unshare PATH", &options.unshared,
+                 "Stop sharing this path: the release gets what was published there, and the data "
+                 "stays in shared/");
 
   const auto own_flags = std::ssize(command.flags);
   add_network_options(command, options);

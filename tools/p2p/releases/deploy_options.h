@@ -11,7 +11,7 @@ namespace p2p::cli {
 
 struct InstallOptions : NetworkOptions {
   std::string before, then;
-  std::vector<std::string> shared;
+  std::vector<std::string> shared, unshared;
   unsigned keep = 3;
   double timeout_seconds = 30;
   CopyMode copy = CopyMode::kAuto;
@@ -23,7 +23,8 @@ struct InstallOptions : NetworkOptions {
 };
 
 // Adds the flags that `fetch` has too, and lets them inherit its variables and configuration.
-// --before, --shared and --same-owner inherit nothing: their variables are the command's own.
+// --before, --shared, --unshare and --same-owner inherit nothing: their variables are the command's
+// own.
 void add_install_options(CommandSpec& command, InstallOptions& options);
 
 // As choose_agent(), but waits until `deadline` for an agent that is named or whose systemd unit is

@@ -30,6 +30,8 @@ p2p_tracker_flags: {}
 p2p_keep: 3
 # Paths of a release that become symlinks into p2p_folder/shared: ["log/", ".env"]. With a final slash, a missing folder is created.
 p2p_shared: []
+# Later releases keep those paths, until this list ends them.
+p2p_unshare: []
 # A shell command that each host runs in a new release, before it switches: "./manage.py migrate".
 p2p_before: ""
 # A shell command that each host runs after it switches releases: "systemctl reload app".

@@ -10,6 +10,7 @@
   ansible.builtin.command:
     argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'release', '-', '--keep', p2p_keep | string]
       + (['--shared'] | product([p2p_shared] | flatten | select) | flatten)
+      + (['--unshare'] | product([p2p_unshare] | flatten | select) | flatten)
       + (['--before', '$BEFORE_COMMAND'] if p2p_before else [])
       + (['--then', p2p_then] if p2p_then else []) + ['--'] + p2p_fetch_flags }}"
     # stdin keeps the link out of the process list.
