@@ -152,6 +152,23 @@ class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
         self.roll_back()
 
 
+class FollowerOfLastRelease(Kept, WithLastRelease):
+    def test_neither_its_switch_nor_its_retry_runs_a_hook_on_its_own_output(self):
+        rendered = self.folder / "rendered"
+        hook = ("--then", f"cd {self.current}/config && cat .env >{rendered} && ln -sf {rendered} .env")
+        self.start_cluster()
+        with self.by(OLD):
+            self.follow(*hook, *MIGRATE)
+            self.serve_name(self.build(2))
+            wait_release(self.follower, 2)
+        self.follower.stop()
+
+        self.follower = self.web.follow(self.name, self.app, *hook, *MIGRATE)
+        self.serve_name(self.build(1))
+        wait_until(lambda: self.follower.error_text().count("its command was skipped, since") >= 2, "the follower has retried")
+        self.assertEqual((self.version(), rendered.read_text()), (1, "2\n"))
+
+
 class SharedPathsOfLastRelease(Kept, WithLastRelease):
     def install(self, *flags):
         with self.by(OLD):

@@ -66,15 +66,16 @@ class FailedHosts(Rollouts):
         done = job.json_lines()[-1]
         self.assertEqual((done["outcome"], done["cause"], done["state"]), ("hosts_failed", "hosts_failed", "promoted"))
 
+        wait = ("releases", link, "--wait", "--json", *self.key_flags)
+        for tolerance in ("1", "10%"):
+            self.assert_ends(self.publisher.start(*wait, "--max-failed", tolerance), OK)
+
         followers[1].stop()
         followers[2].stop(signal.SIGKILL)
         wait_until(lambda: [host["state"] for host in self.releases(link)[-1]["hosts"]].count("current") == 8, "two hosts are not current")
-        for number in (11, 12):
-            wait_release(self.follow(link, f"h{number}"), 2)
-        for tolerance in ("1", "10%"):
-            job = self.publisher.start("releases", link, "--wait", "--json", "--max-failed", tolerance, *self.key_flags)
-            self.assert_ends(job, OK)
-            self.assertEqual(sorted(host["state"] for host in job.json_lines()[-1]["down_hosts"]), ["down", "stopped"])
+        job = self.publisher.start(*wait, "--timeout", "3s")
+        self.assertNotEqual(job.wait(), OK)
+        self.assertEqual(sorted(host["state"] for host in job.json_lines()[-1]["down_hosts"]), ["down", "stopped"])
 
 
 class Pipeline(Rollouts):
