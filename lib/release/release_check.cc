@@ -47,7 +47,13 @@ bool links_to_output(const ReleasesFolder& folder, const std::string& path) {
   const auto id = folder.current();
   if (linked == stamp_of(switched).ctime_ns && id && may_exist(folder.published_copy(*id)))
     return false;
-  return stamp_of(switched).ctime_ns <= changed && changed <= linked;
+  if (changed < stamp_of(switched).ctime_ns || changed > linked) return false;
+
+  // So may the installation create a published file to which the hook links.
+  std::error_code ignored;
+  const fs::path inner =
+      fs::canonical(current / path, ignored).lexically_relative(fs::canonical(current, ignored));
+  return !id || !published_files(folder, *id, inner)(inner);
 }
 
 // A hook that has changed only a file's metadata, as by chown, has not edited it. Only the stamp

@@ -183,7 +183,20 @@ Status ReleaseRepair::add_parents() {
   return {};
 }
 
-// The release gets a copy, since the next run of the hook may write to it.
+// The release gets a copy, since the next run of the hook may write to it. A link will do if the
+// disk is full, which must not block a rollback.
+Status ReleaseRepair::copy_original(std::size_t index, const Fd& saved, const Fd& staged) const {
+  const std::string name = std::to_string(index);
+  Status copied =
+      copy_file_data(saved.get(), staged.get(), tasks_.at(index).wanted.stamp.size_bytes, staging_);
+  if (copied || copied.error().code != ErrorCode::kDiskFull) return copied;
+
+  const bool is_linked =
+      unlinkat(staging_fd_.get(), name.c_str(), 0) == 0 &&
+      linkat(originals_.get(), name.c_str(), staging_fd_.get(), name.c_str(), 0) == 0;
+  return is_linked ? Status() : copied;
+}
+
 Status ReleaseRepair::stage_originals() {
   if (mkdir(staging_.c_str(), S_IRWXU) != 0) return system_error("create", staging_, errno);
   staging_fd_ = open_folder(staging_);
@@ -196,7 +209,7 @@ Status ReleaseRepair::stage_originals() {
       const FileStamp& stamp = task.wanted.stamp;
       const bool is_published = record_->paths[index].is_published;
       if (const Fd saved = open_original(originals_, index, stamp))
-        P2P_TRY(copy_file_data(saved.get(), staged.fd.get(), stamp.size_bytes, staging_));
+        P2P_TRY(copy_original(index, saved, staged.fd));
       else if (is_published)
         task.needs_chunks = true;
       else if (stamp.size_bytes > 0 || !stamp.exists())

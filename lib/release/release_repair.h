@@ -93,6 +93,7 @@ class ReleaseRepair {
   Status choose_published_paths();
   Status choose_changes_of_hook();
   Status add_parents();
+  Status copy_original(std::size_t index, const Fd& saved, const Fd& staged) const;
   Status stage_originals();
   std::string describe(Reason reason, bool only_lacking = false) const;
   const ReleaseFile& file_at(std::size_t index) const;

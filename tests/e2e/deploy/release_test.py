@@ -116,6 +116,15 @@ class OnAHost(Releases):
                               env=self.env, cwd=self.folder, capture_output=True, text=True, timeout=LONG_DEADLINE)
         self.assertEqual(done.returncode, OK, done.stderr)
 
+    def test_a_full_disk_blocks_no_rollback_whose_hook_has_replaced_a_file(self):
+        self.app.mkdir()
+        script = """mount -t tmpfs -o size=2m none app && hook='test ! -L app/current/data && ln -sf number app/current/data' &&
+                    p2p deploy app release "$1" --then "$hook" && p2p deploy app release "$2" --then "$hook" &&
+                    ! cat /dev/zero >app/log && p2p deploy app rollback "$2" --then "$hook" && test "$(cat app/current/data)" = 0"""
+        done = subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", self.version(0)[1], self.version(1)[1]],
+                              env=self.env, cwd=self.folder, capture_output=True, text=True, timeout=LONG_DEADLINE)
+        self.assertEqual(done.returncode, OK, done.stderr)
+
     def test_a_release_is_served_from_the_folder(self):
         folder = self.random_file("v/data", 1000).parent
         seeder, link = self.seed(folder, "--tracker", self.tracker()[1])
