@@ -38,6 +38,7 @@ add_executable(p2p
   p2p/diagnostics/doctor_source.cc
   p2p/diagnostics/hosts_command.cc
   p2p/diagnostics/query_commands.cc
+  p2p/releases/current_cuts.cc
   p2p/releases/deploy_command.cc
   p2p/releases/deploy_options.cc
   p2p/releases/follow_command.cc

@@ -11,6 +11,7 @@
 #include "base/json.h"
 #include "base/text.h"
 #include "content/link.h"
+#include "content/private_entries.h"
 #include "content/repeats.h"
 #include "engine/http_body.h"
 #include "engine/network.h"
@@ -52,7 +53,7 @@ void answer(const http::HttpRequest& request, const std::string& path, const Con
   const bool list = path.empty() && manifest.root == Manifest::Root::kFolder;
   if (!list && !place) return reply.text(404, "file not found in this content");
   if (place && place->is_private)
-    return reply.text(403, "this file is private in its archive; get it with `p2p fetch`");
+    return reply.text(403, "this file is private; get it with `p2p fetch`");
   // A content never changes, so whoever has these bytes has them for ever. How a list is written
   // may change with the program.
   const std::string etag = list ? "" : absl::StrCat("\"", id.hex(), "\"");

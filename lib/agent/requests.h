@@ -148,7 +148,7 @@ struct SeedPathsRequest {
     if (all.empty()) all = {first};
     if constexpr (kReadsJson<decltype(f)>) r.paths.assign(all.begin(), all.end());
     P2P_KEYS(kOptional, rehash);
-    P2P_KEYS(kSparse, link, trackers, chunk_bytes, name, identity);
+    P2P_KEYS(kSparse, link, trackers, chunk_bytes, name, identity, keeps_id);
     json_fields(f, r.tree);
     f("transient", r.is_transient, Presence::kSparse);
     bool is_wanted = true;  // an agent of 0.8.0 sends these events only on request

@@ -142,8 +142,7 @@ bool is_only_linked_copy(const CopyOut& job, const Part* part) {
   for (std::size_t i = 0; i < job.manifest->entries.size(); ++i)
     if (const Entry& entry = job.manifest->entries[i];
         entry.is_file() && (part == nullptr || part->chosen[i]) &&
-        std::filesystem::hard_link_count(is_folder ? job.data / entry.path : job.data, ignored) !=
-            2)
+        std::filesystem::hard_link_count(is_folder ? job.data / entry.path : job.data, ignored) > 2)
       return false;
   return true;
 }

@@ -22,6 +22,7 @@ add_library(p2p_content STATIC
   partial_chunk.cc
   pasted_link.cc
   path_rules.cc
+  private_entries.cc
   repeats.cc
   segments.cc
   unmatched_patterns.cc

@@ -81,12 +81,6 @@ std::uint32_t access_without(ByteView acl) {
   return 07700 | group << 3 | (has_names ? others & mask : others);
 }
 
-std::uint32_t plain_mode(const Metadata& metadata) {
-  const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
-  return metadata.mode &
-         (acl == metadata.xattrs.end() ? kModeBits : access_without(bytes_of(acl->value)));
-}
-
 // Unsigned LEB128.
 inline void put_number(Bytes& out, std::uint64_t value) {
   for (; value >= 0x80; value >>= 7) out.push_back(static_cast<std::uint8_t>(value | 0x80));
@@ -167,6 +161,12 @@ bool is_restored(const Xattr& xattr, Restore restore) {
   return restore == Restore::kAll || xattr.name.starts_with("user.");
 }
 
+std::uint32_t plain_mode(const Metadata& metadata) {
+  const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
+  return metadata.mode &
+         (acl == metadata.xattrs.end() ? kModeBits : access_without(bytes_of(acl->value)));
+}
+
 Metadata restorable(Metadata archived, bool is_folder, Restore restore) {
   // On a folder the bits grant no privilege.
   if (restore != Restore::kAll && !is_folder) archived.mode &= ~kSetIdBits;
@@ -199,22 +199,6 @@ bool is_archived_xattr(std::string_view name) {
   for (const std::string_view prefix : {"user.", "security.", "trusted."})
     if (name.starts_with(prefix)) return name.size() > prefix.size();
   return name == "system.posix_acl_access" || name == "system.posix_acl_default";
-}
-
-std::vector<bool> private_entries(const Manifest& manifest) {
-  std::vector<bool> is_private(manifest.entries.size());
-  if (!manifest.archive) return is_private;
-  const std::vector<std::string_view> folders = parent_folders(manifest);
-  const std::string_view* closed = nullptr;  // the outermost folder that others cannot enter
-  for (std::size_t i = 0, next = 0; i < manifest.entries.size(); ++i) {
-    const std::string_view path = manifest.entries[i].path;
-    if (closed != nullptr && !is_below(path, *closed)) closed = nullptr;
-    for (; next < folders.size() && is_below(path, folders[next]); ++next)
-      if (closed == nullptr && (plain_mode(manifest.archive->folders[next]) & 0001) == 0)
-        closed = &folders[next];
-    is_private[i] = closed != nullptr || (plain_mode(manifest.archive->entries[i]) & 0004) == 0;
-  }
-  return is_private;
 }
 
 Status validate_archive(const Manifest& manifest) {

@@ -57,16 +57,15 @@ bool is_restored(const Xattr& xattr, Restore restore);
 // Returns the part of `archived` that a copy gets. The owner is returned unchanged.
 Metadata restorable(Metadata archived, bool is_folder, Restore restore);
 
+// The permissions that give nobody more access once the ACL is gone.
+std::uint32_t plain_mode(const Metadata& metadata);
+
 // The root, as "", and each folder with an entry below it, parents first. Empty for a single file.
 // The views point into the manifest. Stops after kMaxArchiveFolders + 1 unless `is_unlimited`.
 std::vector<std::string_view> parent_folders(const Manifest& manifest, bool is_unlimited = false);
 
 // The namespaces user, security and trusted, and POSIX ACLs.
 bool is_archived_xattr(std::string_view name);
-
-// For each entry: whether its mode, or that of a folder above it, keeps other users from reading
-// it. All false without an archive.
-std::vector<bool> private_entries(const Manifest& manifest);
 
 // These are for manifest_codec.cc, and take a manifest whose entries are valid.
 Status validate_archive(const Manifest& manifest);

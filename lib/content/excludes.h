@@ -1,9 +1,18 @@
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
 namespace p2p {
+
+// What becomes of the files and folders that other users cannot read; see
+// content/private_entries.h. An archive has its modes instead.
+enum class PrivateEntries {
+  kKeep,    // they are marked
+  kOpen,    // copies get the usual modes
+  kRefuse,  // the walk fails, unless it is only the top folder, which is then not marked
+};
 
 // TreeOptions: which files below a path become a content, whether their metadata does, and how they
 // are cut.
@@ -12,6 +21,9 @@ struct TreeOptions {
   bool dereference = false;                // symlinks are replaced by what they lead to
   bool archive = false;                    // fills Manifest::archive
   bool cuts_at_files = false;              // fills Manifest::cuts for a folder
+  // Unset in the requests and records of 0.8.0 and before, which open them.
+  std::optional<PrivateEntries> private_entries = std::nullopt;
+  bool records_excludes = false;  // fills Manifest::excludes for a folder
   bool operator==(const TreeOptions&) const = default;
 };
 

@@ -1,12 +1,15 @@
 #include "content/manifest.h"
 
 #include <algorithm>
+#include <functional>
 #include <numeric>
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "content/name_pattern.h"
 #include "content/path_rules.h"
+#include "content/private_entries.h"
 
 namespace p2p {
 namespace {
@@ -28,6 +31,7 @@ Status check_fields(const Entry& entry, NameRules rules) {
   if (!entry.is_file() && entry.size_bytes != 0)
     return bad_manifest(about() + "has a size but is not a file");
   if (entry.kind == Entry::Kind::kSymlink) {
+    if (entry.is_private) return bad_manifest(about() + "is a private symlink");
     const Status target = check_symlink_target(entry.target, rules);
     return target ? target : bad_manifest(about() + target.error().message);
   }
@@ -98,10 +102,31 @@ Status check_chunks_named(const Manifest& manifest) {
   return {};
 }
 
+Status check_private_marks(const Manifest& manifest) {
+  if (manifest.archive && has_private_marks(manifest))
+    return bad_manifest("an archive has modes, and no private marks");
+  const std::vector<std::uint32_t>& marked = manifest.private_folders;
+  if (marked.empty()) return {};
+
+  if (std::ranges::adjacent_find(marked, std::greater_equal()) != marked.end())
+    return bad_manifest("the private folders are not sorted");
+  const std::size_t folders = parent_folders(manifest).size();
+  if (folders > kMaxArchiveFolders) return over_limit("folders", folders, kMaxArchiveFolders);
+  return marked.back() < folders ? Status() : bad_manifest("a private folder does not exist");
+}
+
+Status check_excludes(const Manifest& manifest) {
+  if (manifest.excludes.empty()) return {};
+  if (manifest.root == Manifest::Root::kFile) return bad_manifest("a single file has no excludes");
+  const auto parsed = parse_excludes(manifest.excludes);
+  return parsed ? Status() : bad_manifest("an exclude is invalid: ", parsed.error().message);
+}
+
 // Spares most manifests the measuring of their encoding, which takes as long as the encoding.
 bool is_surely_short(const Manifest& manifest) {
   constexpr std::uint64_t kItemBytes = 64;  // more than the numbers of an entry, chunk or attribute
-  std::uint64_t bytes = manifest.chunk_hashes.size() * kItemBytes;
+  std::uint64_t bytes =
+      (manifest.chunk_hashes.size() + manifest.private_folders.size()) * kItemBytes;
   for (const Entry& entry : manifest.entries)
     bytes += kItemBytes + entry.path.size() + entry.target.size();
 
@@ -156,6 +181,7 @@ Layout Manifest::layout() const {
 }
 
 std::uint32_t version_of(const Manifest& manifest) {
+  if (has_private_marks(manifest) || !manifest.excludes.empty()) return 5;
   if (manifest.cuts) return 4;
   if (manifest.archive) return 3;
   const auto has_backslash = [](const std::string& text) {
@@ -173,6 +199,8 @@ Status validate_manifest(const Manifest& manifest) {
   P2P_TRY(check_entries(manifest));
   P2P_TRY(check_chunks_named(manifest));
   if (manifest.archive) P2P_TRY(validate_archive(manifest));
+  P2P_TRY(check_private_marks(manifest));
+  P2P_TRY(check_excludes(manifest));
   if (is_surely_short(manifest)) return {};
   const std::uint64_t bytes = encoded_manifest_bytes(manifest);
   if (bytes > kMaxManifestBytes) return over_limit("bytes", bytes, kMaxManifestBytes);

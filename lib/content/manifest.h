@@ -17,7 +17,7 @@
 namespace p2p {
 
 // The newest version of the format that this program reads and writes.
-inline constexpr std::uint32_t kManifestVersion = 4;
+inline constexpr std::uint32_t kManifestVersion = 5;
 inline constexpr std::size_t kMaxEntries = 10'000'000;
 // Up to this, a manifest is taken to fit into memory.
 inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
@@ -30,6 +30,7 @@ struct Entry {
   std::string path;              // check_path; empty for the one entry of a single file
   std::uint64_t size_bytes = 0;  // files only
   std::string target;            // symlinks only
+  bool is_private = false;       // see content/private_entries.h
 
   bool is_file() const { return kind == Kind::kFile || kind == Kind::kExecutable; }
   bool operator==(const Entry&) const = default;
@@ -48,14 +49,18 @@ struct Manifest {
   std::optional<Archive> archive = std::nullopt;
   // With them, paths and symlink targets may have any bytes that Linux allows.
   std::optional<ChunkCuts> cuts = std::nullopt;
+  // Ascending positions in parent_folders(); see content/private_entries.h.
+  std::vector<std::uint32_t> private_folders = {};
+  // The patterns that `seed` has applied to a folder. An update does not delete what they match.
+  std::vector<std::string> excludes = {};
 
   Layout layout() const;
   bool operator==(const Manifest&) const = default;
 };
 
 // A manifest has the first version that can say what it holds, so that there is one encoding, and
-// one id, for each content: 4 with cuts; 3 with an archive; 2 where a name has a backslash, which
-// version 1 refuses; else 1.
+// one id, for each content: 5 with private marks or excludes; 4 with cuts; 3 with an archive; 2
+// where a name has a backslash, which version 1 refuses; else 1.
 std::uint32_t version_of(const Manifest& manifest);
 
 // Everything the format demands; decode_manifest has called it, and encode_manifest relies on it.
@@ -69,7 +74,7 @@ std::uint64_t encoded_manifest_bytes(const Manifest& manifest);
 // Refuses whatever is not the canonical encoding of a valid manifest.
 Result<Manifest> decode_manifest(ByteView bytes);
 // Looks only at the first fields.
-bool may_be_archive(ByteView encoded);
+bool may_have_private_entries(ByteView encoded);
 
 // Beside the decoded entry, a transfer keeps each file's offset and stamps.
 inline constexpr std::uint64_t kMemoryPerEntry = 300;

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/fields.h"
 #include "content/manifest.h"
+#include "content/name_pattern.h"
 #include "content/path_rules.h"
 #include "os/resources.h"
 
@@ -13,6 +14,10 @@ namespace {
 constexpr std::uint32_t kKeys = 6;
 // An array of three values of one byte.
 constexpr std::size_t kMinEntryBytes = 4;
+// The first version with private marks and excludes.
+constexpr std::uint64_t kMarksVersion = 5;
+// Added to the kind of a private entry.
+constexpr unsigned kPrivateKind = 4;
 
 // The keys are exactly these, in this order. Returns the name of the value for errors.
 std::string key_field(auto& fields, const std::string& key) {
@@ -23,8 +28,15 @@ std::string key_field(auto& fields, const std::string& key) {
   return field;
 }
 
-void entry_fields(auto& fields, auto& entry) {
-  fields.number(entry.kind, Entry::Kind::kSymlink, "kind of a manifest entry");
+template <typename Fields>
+void entry_fields(Fields& fields, auto& entry, bool has_marks) {
+  unsigned kind = static_cast<unsigned>(entry.kind) + (entry.is_private ? kPrivateKind : 0);
+  fields.number(kind, (has_marks ? 2 * kPrivateKind : kPrivateKind) - 1,
+                "kind of a manifest entry");
+  if constexpr (Fields::kReads) {
+    entry.kind = static_cast<Entry::Kind>(kind % kPrivateKind);
+    entry.is_private = kind >= kPrivateKind;
+  }
   fields.text(entry.path, kMaxPathBytes, "path of a manifest entry");
   if (entry.kind == Entry::Kind::kSymlink)
     fields.text(entry.target, kMaxSymlinkBytes, "target of a manifest entry");
@@ -44,6 +56,28 @@ void chunk_field(auto& fields, auto& chunk_bytes, auto& lengths) {
   });
 }
 
+// Released versions check the keys before the version. So all that came after version 2 has no key
+// of its own, and their error names the version.
+template <typename Fields>
+void root_field(Fields& fields, auto& manifest, auto& archive, bool has_marks) {
+  const std::string field = key_field(fields, "root");
+  if (!has_marks && !fields.is_next(FieldType::kArray, archive.has_value()))
+    return fields.number(manifest.root, Manifest::Root::kFolder, field);
+
+  fields.tuple(field, [&] {
+    fields.number(manifest.root, Manifest::Root::kFolder, field);
+    ByteView metadata = archive ? ByteView(*archive) : ByteView();
+    fields.bytes(metadata, kMaxManifestBytes, field);
+    if constexpr (Fields::kReads)
+      if (!has_marks || !metadata.empty()) archive = metadata;
+    if (!has_marks) return;
+
+    fields.packed(manifest.private_folders, kMaxArchiveFolders, field);
+    fields.list(manifest.excludes, kMaxExcludes, field,
+                [&](auto& pattern) { fields.text(pattern, kMaxExcludeBytes, field); });
+  });
+}
+
 // `archive` is the encoding of the manifest's, and `lengths` are those of its cuts.
 void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive, auto& lengths,
                      const auto& before_entries) {
@@ -53,26 +87,19 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
                absl::StrCat("unsupported version ", version, " (this p2p reads up to version ",
                             kManifestVersion, "); upgrade p2p"));
   fields.text(manifest.name, kMaxComponentBytes, key_field(fields, "name"));
-  // Released versions check the keys before the version. So the archive and the cuts have no keys,
-  // and their error names the version.
-  const std::string root = key_field(fields, "root");
-  if (fields.is_next(FieldType::kArray, archive.has_value()))
-    fields.tuple(root, [&] {
-      fields.number(manifest.root, Manifest::Root::kFolder, root);
-      fields.bytes(fields.present(archive), kMaxManifestBytes, root);
-    });
-  else
-    fields.number(manifest.root, Manifest::Root::kFolder, root);
+  const bool has_marks = version >= kMarksVersion;
+  root_field(fields, manifest, archive, has_marks);
   chunk_field(fields, manifest.chunk_bytes, lengths);
   const std::string entries = key_field(fields, "entries");
   before_entries(entries);
   fields.list(manifest.entries, kMaxEntries, entries, [&](auto& entry) {
-    fields.tuple("manifest entry", [&] { entry_fields(fields, entry); });
+    fields.tuple("manifest entry", [&] { entry_fields(fields, entry, has_marks); });
   });
   fields.packed(manifest.chunk_hashes, kMaxChunks, key_field(fields, "hashes"));
 }
 
-auto fields_to_write(const Manifest& manifest, std::uint64_t version) {
+auto fields_to_write(const Manifest& manifest) {
+  const std::uint64_t version = version_of(manifest);
   auto archive = manifest.archive ? std::optional(encode_archive(*manifest.archive)) : std::nullopt;
   auto lengths = manifest.cuts ? std::optional(manifest.cuts->lengths()) : std::nullopt;
   return [&manifest, version, archive = std::move(archive),
@@ -83,19 +110,18 @@ auto fields_to_write(const Manifest& manifest, std::uint64_t version) {
 
 }  // namespace
 
-// Every version takes one byte.
 std::uint64_t encoded_manifest_bytes(const Manifest& manifest) {
-  return FieldWriter::measure(fields_to_write(manifest, kManifestVersion));
+  return FieldWriter::measure(fields_to_write(manifest));
 }
 
 Bytes encode_manifest(const Manifest& manifest) {
-  const auto fields = fields_to_write(manifest, version_of(manifest));
+  const auto fields = fields_to_write(manifest);
   Bytes bytes;
   bytes.reserve(FieldWriter::measure(std::cref(fields)));
   return FieldWriter::encode(std::cref(fields), std::move(bytes));
 }
 
-bool may_be_archive(ByteView encoded) {
+bool may_have_private_entries(ByteView encoded) {
   bool is_plain = false;
   // It fails, since the rest is not read.
   (void)FieldReader::decode(encoded, "manifest", [&](FieldReader& fields) {

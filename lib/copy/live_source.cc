@@ -111,6 +111,11 @@ Result<LiveSource::Offer> LiveSource::first() {
   // Only the download of a link or URL can lack an archive, and no other program writes to that.
   if (!job_.tree.archive) {
     P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use));
+    if (!job_.link_excludes.empty()) {
+      auto manifest = std::make_shared<Manifest>(*scan.manifest);
+      manifest->excludes = job_.link_excludes;
+      scan.manifest = std::move(manifest);
+    }
     return Offer{std::move(scan)};
   }
 
@@ -120,6 +125,7 @@ Result<LiveSource::Offer> LiveSource::first() {
     walk.part = job_.part;
     walk.skips_refused = job_.skips_unreadable;
     P2P_ASSIGN(Walked walked, walk_live(path, walk));
+    walked.manifest.excludes = job_.link_excludes;
     for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
     unreadable_ = walked.skipped.size();
     for (const std::string& pattern : job_.tree.excludes)

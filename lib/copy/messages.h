@@ -43,10 +43,12 @@ struct SeedJob {
   bool deletes = false;                 // the hosts delete the files that it lacks
   bool skips_unreadable = false;
   bool as_is = false;  // no copy on a host is protected from a file that is being written
+  std::vector<std::string> link_excludes = {};  // Manifest::excludes of a downloaded link
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
     P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is);
+    P2P_KEYS(kSparse, link_excludes);
   }
 };
 

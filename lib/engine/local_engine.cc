@@ -314,6 +314,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
     return attach(consumer);
   SeedRequest copy{
       {link->local_copy->path}, *link, request.trackers, std::nullopt, link->local_copy->name};
+  copy.tree.cuts_at_files = true;  // the cuts to try first
   copy.is_transient = true;
   copy.manifest = link->local_copy->manifest;
   seeder_->seed(copy, [this, consumer](const Result<Link>& seeded) {

@@ -13,12 +13,17 @@ struct nlohmann::adl_serializer<p2p::Link> : p2p::JsonAsText<p2p::Link> {};
 
 namespace p2p {
 
+NLOHMANN_JSON_SERIALIZE_ENUM(PrivateEntries, {{PrivateEntries::kKeep, "keep"},
+                                              {PrivateEntries::kOpen, "open"},
+                                              {PrivateEntries::kRefuse, "refuse"}})
+
 // Patterns are C-escaped, as released versions expect.
 void json_fields(auto& f, TreeOptions& r) {
   std::vector<std::string> escaped;
   for (const std::string& pattern : r.excludes) escaped.push_back(absl::CEscape(pattern));
   f("exclude", escaped, Presence::kSparse);
-  P2P_KEYS(kSparse, dereference, archive, cuts_at_files);
+  P2P_KEYS(kSparse, dereference, archive, cuts_at_files, records_excludes);
+  f("private", r.private_entries, Presence::kSparse);
   if constexpr (kReadsJson<decltype(f)>)
     for (const std::string& text : escaped)
       if (!absl::CUnescape(text, &r.excludes.emplace_back()))

@@ -53,10 +53,6 @@ void track_objects(Request& request) {
       net::log_warn(
           "--delete deletes nothing while an object is not found, since it may have replaced "
           "others");
-    if (held && placement.url_copy->may_empty_copy())
-      net::log_warn("there are no objects under ", origin::without_sas(name),
-                    ", so --delete empties the copy unless that exceeds --max-delete; "
-                    "to prevent this, keep the limit below the number of files");
     return held;
   };
 }

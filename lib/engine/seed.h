@@ -35,6 +35,9 @@ struct SeedRequest {
   // identity_of() the paths, or empty. An engine that sees other files there, as in a private /tmp,
   // fails with kIo.
   std::string identity = {};
+  // Paths that are seeded already with the defaults of 0.8.0 keep their id while they are
+  // unchanged.
+  bool keeps_id = false;
 
   // Only a LocalEngine takes these. With any of them the paths are not walked.
   std::filesystem::path manifest = {};  // see LocalCopy

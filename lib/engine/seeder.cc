@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
@@ -25,6 +26,8 @@ struct Scanned {
   bool is_cached = false;  // the cache has an intact copy
   // Earlier seeds of these paths with other options, whose files are unchanged.
   std::set<ContentId> coexisting = {};
+  // The options that give its id, if those of the request do not.
+  std::optional<TreeOptions> tree = std::nullopt;
 };
 
 namespace {
@@ -155,6 +158,66 @@ bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
          (known == nullptr || known->chunk_bytes == manifest.chunk_bytes);
 }
 
+// The options with which 0.8.0 makes a manifest of the same files.
+TreeOptions without_marks(TreeOptions tree, bool cuts_at_files) {
+  tree.cuts_at_files = cuts_at_files;
+  tree.private_entries.reset();
+  tree.records_excludes = false;
+  return tree;
+}
+
+// Returns the scan that has the id of an earlier seed without marks, if there is one; see
+// SeedRequest::keeps_id. `changed` gets the earlier seeds whose files have changed.
+Result<std::optional<Scanned>> scan_for_earlier_id(const SeedRequest& request, ScanOptions options,
+                                                   const std::vector<CacheEntry>& earlier,
+                                                   std::set<ContentId>& changed) {
+  const auto has_new_id = [&](const CacheEntry& each) {
+    return each.record.tree() == request.tree;
+  };
+  if (!request.keeps_id || request.link || std::ranges::any_of(earlier, has_new_id))
+    return {std::nullopt};
+
+  options.on_refused = nullptr;
+  for (auto each = earlier.rbegin(); each != earlier.rend(); ++each) {
+    SeedRequest before = request;
+    before.tree = without_marks(request.tree, each->record.tree().cuts_at_files);
+    if (each->record.tree() != before.tree) continue;
+
+    options.tree = before.tree;
+    if (request.tree.private_entries == PrivateEntries::kRefuse ||
+        request.tree.private_entries == PrivateEntries::kOpen)
+      options.tree.private_entries = request.tree.private_entries;
+    Result<Scanned> scanned = scan_for(before, options);
+    if (!scanned && scanned.error().code == ErrorCode::kInterrupted) return scanned.error();
+    if (!scanned) continue;
+
+    if (content_id_of(scanned->encoded) == each->record.content) {
+      scanned->tree = before.tree;
+      if (request.tree.records_excludes)
+        scanned->scan.notes.emplace_back(
+            "this path keeps its link, whose excludes protect nothing from fetch --delete; pass "
+            "--private keep for a new link that does");
+      return {*std::move(scanned)};
+    }
+    if (has_same_options(*each, before, *scanned->scan.manifest))
+      changed.insert(each->record.content);
+  }
+  return {std::nullopt};
+}
+
+// Also finds the options for its record.
+Result<Scanned> scan_request(const SeedRequest& request, const ScanOptions& options,
+                             const std::vector<CacheEntry>& earlier, std::set<ContentId>& changed) {
+  P2P_ASSIGN(auto kept, scan_for_earlier_id(request, options, earlier, changed));
+  if (kept) return *std::move(kept);
+
+  P2P_ASSIGN(Scanned scanned, scan_for(request, options));
+  const Manifest& manifest = *scanned.scan.manifest;
+  if (request.link && !has_private_marks(manifest) && manifest.excludes.empty())
+    scanned.tree = without_marks(request.tree, manifest.cuts.has_value());
+  return scanned;
+}
+
 bool may_be_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJob& job) {
   const EntryRecord& record = seeded.record;
   const auto manifest =
@@ -219,13 +282,14 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
         if (catalog)
           if (auto known = known_hashes(*catalog, request.paths.front(), earlier))
             options.known = std::make_shared<HashRecord>(*std::move(known));
-        P2P_ASSIGN(Scanned scanned, scan_for(request, options));
+        std::set<ContentId> changed;
+        P2P_ASSIGN(Scanned scanned, scan_request(request, options, earlier, changed));
         on_suspects(scanned.scan.suspects);
         if (!catalog) return scanned;
         P2P_ASSIGN(scanned.is_cached, check_stored_copy(*catalog, scanned, options.job));
         for (const CacheEntry& each : earlier)
           if (!has_same_options(each, request, *scanned.scan.manifest) &&
-              may_be_intact(*catalog, each, options.job))
+              !changed.contains(each.record.content) && may_be_intact(*catalog, each, options.job))
             scanned.coexisting.insert(each.record.content);
         return scanned;
       },
@@ -265,14 +329,15 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
     contents_.remove(other);
   }
   Transfer* const known = contents_.get(id);
-  P2P_ASSIGN(const SeedPlan plan, plan_seed({request,
-                                             {path, request.tree, scan.parts},
-                                             id,
-                                             *scan.manifest,
-                                             scanned.is_cached,
-                                             known != nullptr ? &known->entry() : nullptr,
-                                             known != nullptr && known->step() == Step::kServing},
-                                            context_.network));
+  P2P_ASSIGN(const SeedPlan plan,
+             plan_seed({request,
+                        {path, scanned.tree.value_or(request.tree), scan.parts},
+                        id,
+                        *scan.manifest,
+                        scanned.is_cached,
+                        known != nullptr ? &known->entry() : nullptr,
+                        known != nullptr && known->step() == Step::kServing},
+                       context_.network));
   if (plan.action == SeedPlan::Action::kNothing) {
     done(context_.network.link_of(known->entry().record));
     return {};

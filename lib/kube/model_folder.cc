@@ -8,11 +8,14 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "base/limits.h"
 #include "client/store_client.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/cache/entry_record.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
+#include "os/private_file.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 
@@ -173,6 +176,27 @@ Status ModelFolder::point(const std::string& model, const fs::path& target) cons
 
 Status ModelFolder::withdraw(const std::string& model, const std::string& version) const {
   return point(model, fs::path(kWithdrawn) / version);
+}
+
+// A file may be a link to the store's, whose content folder stays closed.
+Status ModelFolder::open_staged(const std::string& model, const std::string& version) const {
+  P2P_ASSIGN(const std::string encoded,
+             read_whole_file(contents_ / version / "manifest", kMaxManifestBytes));
+  if (!may_have_private_entries(bytes_of(encoded))) return {};
+  P2P_ASSIGN(const Manifest manifest, decode_manifest(bytes_of(encoded)));
+
+  std::vector<std::string_view> paths = marked_below_top(manifest);
+  if (has_private_top(manifest)) paths.emplace_back();
+  const bool is_folder = manifest.root == Manifest::Root::kFolder;
+  for (const std::string_view each : paths) {
+    const fs::path path = staging(model) / "model" / (is_folder ? each : manifest.name);
+    struct stat status {};
+    if (lstat(path.c_str(), &status) != 0) return system_error("read", path, errno);
+    const mode_t own = status.st_mode & (S_IRUSR | S_IXUSR);
+    if (chmod(path.c_str(), (status.st_mode & ALLPERMS) | own >> 3 | own >> 6) != 0)
+      return system_error("set the mode of", path, errno);
+  }
+  return {};
 }
 
 Status ModelFolder::install(const std::string& model, const std::string& version) const {

@@ -34,7 +34,7 @@ class ModelFolder {
   bool is_root_deleted() const;
   void add_metrics(http::MetricsText& metrics) const;
   // Creates the missing folders, and excludes all other users until the result is closed. The
-  // functions below need the lock, except for the last two.
+  // functions below need the lock, except for the last three.
   Result<Fd> lock() const;
 
   // Tells the collector that the model is wanted, until the result is closed.
@@ -58,6 +58,8 @@ class ModelFolder {
   Status remove_version(const std::string& version, const client::Client& agent) const;
 
   Status empty_trash() const;
+  // Lets pods of any user read the files in staging() that the version marks as private.
+  Status open_staged(const std::string& model, const std::string& version) const;
   std::filesystem::path staging(const std::string& model) const {
     return folder_ / (".new-" + model);
   }

@@ -164,7 +164,7 @@ class Model : public Role {
     if (error) return system_error("create", staging, error.value());
     P2P_TRY(
         fetch({"fetch", version, "--copy", "link", "--output", is_folder ? files : files / ""}));
-    return {};
+    return folder_.open_staged(settings_.name, version);
   }
 
   const ModelSettings settings_;

@@ -46,8 +46,7 @@ Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& sh
     first_byte += manifest->entries[i].size_bytes;
   }
   if (manifest->archive) whole_archive_ = manifest;
-  manifest_ =
-      shown.empty() ? std::move(manifest) : std::make_shared<const Manifest>(std::move(part));
+  manifest_ = shown.empty() ? manifest : std::make_shared<const Manifest>(std::move(part));
   const std::size_t entries = manifest_->entries.size();
   folders_.push_back({0, static_cast<std::uint32_t>(entries), 0, 0});
   std::uint32_t open = 0;  // the folder that holds the last entry
@@ -68,6 +67,7 @@ Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& sh
     last = path;
   }
   if (is_archive()) add_metadata(shown);
+  if (is_archive() || !manifest->private_folders.empty()) describe_folders(*manifest);
 }
 
 void Tree::add_metadata(const std::vector<bool>& shown) {
@@ -81,12 +81,16 @@ void Tree::add_metadata(const std::vector<bool>& shown) {
     archived_.push_back({&archive.entries[i], first, 0});
     ++archived_[first].links;
   }
-  // The shown folders are a subsequence of the archive's.
-  const std::vector<std::string_view> paths = parent_folders(*whole_archive_);
+}
+
+// The shown folders are a subsequence of the content's.
+void Tree::describe_folders(const Manifest& whole) {
+  const std::vector<std::string_view> paths = parent_folders(whole);
   for (std::size_t i = 0, next = 0; i < paths.size() && next < folders_.size(); ++i) {
     Folder& folder = folders_[next];
     if (next > 0 && paths[i] != path_of(folder.first).substr(0, folder.name_bytes - 1)) continue;
-    folder.metadata = &archive.folders[i];
+    if (whole.archive) folder.metadata = &whole.archive->folders[i];
+    folder.is_private = std::ranges::binary_search(whole.private_folders, i);
     ++next;
   }
 }
@@ -115,12 +119,14 @@ Node Tree::folder_at(std::uint32_t first, std::size_t name_bytes) const {
 }
 
 std::optional<Item> Tree::look(Node node) const {
-  if (const Folder* const folder = folder_of(node)) return Item{.metadata = folder->metadata};
+  if (const Folder* const folder = folder_of(node))
+    return Item{.is_private = folder->is_private, .metadata = folder->metadata};
   const std::size_t index = node / 2 - 1;
   if (node % 2 == 1 || index >= manifest_->entries.size()) return std::nullopt;
   const Entry& entry = manifest_->entries[index];
   const Metadata* const metadata = is_archive() ? archived_[index].metadata : nullptr;
-  if (entry.kind == Entry::Kind::kEmptyFolder) return Item{.metadata = metadata};
+  if (entry.kind == Entry::Kind::kEmptyFolder)
+    return Item{.is_private = entry.is_private, .metadata = metadata};
   if (entry.kind == Entry::Kind::kSymlink)
     return Item{.kind = Item::Kind::kSymlink,
                 .size_bytes = entry.target.size(),
@@ -128,6 +134,7 @@ std::optional<Item> Tree::look(Node node) const {
                 .metadata = metadata};
   return Item{.kind = Item::Kind::kFile,
               .is_executable = entry.kind == Entry::Kind::kExecutable,
+              .is_private = entry.is_private,
               .size_bytes = entry.size_bytes,
               .first_byte = first_bytes_[index],
               .metadata = metadata,

@@ -24,6 +24,7 @@ struct Item {
   enum class Kind { kFile, kFolder, kSymlink };
   Kind kind = Kind::kFolder;
   bool is_executable = false;
+  bool is_private = false;              // by its mark
   std::uint64_t size_bytes = 0;         // of a symlink: of its target
   std::uint64_t first_byte = 0;         // of a file: within the content
   const std::string* target = nullptr;  // of a symlink
@@ -67,6 +68,7 @@ class Tree {
     std::uint32_t parent;      // of folders_
     std::uint32_t name_bytes;
     const Metadata* metadata = nullptr;
+    bool is_private = false;
   };
   struct Archived {
     const Metadata* metadata;
@@ -75,6 +77,7 @@ class Tree {
   };
 
   void add_metadata(const std::vector<bool>& shown);
+  void describe_folders(const Manifest& whole);
   Node node_of_entry(std::uint32_t entry) const;
   std::string_view path_of(std::size_t entry) const;
   const Folder* folder_of(Node node) const;

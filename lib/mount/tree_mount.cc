@@ -437,7 +437,7 @@ Metadata Impl::metadata_of(const Item& item) const {
     const std::uint32_t mode = item.kind == Item::Kind::kSymlink ? 0777
                                : is_folder || item.is_executable ? 0555
                                                                  : 0444;
-    return {.mode = mode,
+    return {.mode = item.is_private ? mode & S_IRWXU : mode,
             .uid = user,
             .gid = group,
             .mtime_seconds = item.time != 0 ? item.time : options.time};

@@ -410,6 +410,8 @@ Status Deployment::fetch() {
     request.link()->known_manifest = std::make_shared<const Bytes>(encode_manifest(*known));
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
+  request.target->placement.is_release = true;
+  request.target->placement.refuses_private = options_.refuses_private;
   request.timeout = options_.timeout;
   if (is_only_rewritten_ &&
       (request.timeout == Duration::zero() || request.timeout > kRestoreTimeout))

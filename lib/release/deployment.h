@@ -57,6 +57,7 @@ struct DeployOptions {
   Restore restore = Restore::kUnprivileged;
   bool overwrite = false;
   std::vector<std::filesystem::path> older;  // in addition to the latest releases
+  bool refuses_private = false;              // see Placement
 };
 
 // Where the files of a release can be fetched.

@@ -207,6 +207,7 @@ Status ReleaseRepair::place_all(Restore restore) {
   }
 
   RestoreJob job{.restore = restore, .file_system = FileSystem::at(root_)};
+  job.private_owner = private_owner_in(folder_.path(), restore);
   TargetFolders folders(absent, root_fd_.get(), root_, job);
   P2P_TRY(folders.prepare(false));
   FolderCursor parents(root_fd_.get());

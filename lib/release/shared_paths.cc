@@ -10,12 +10,14 @@
 #include <fstream>
 #include <utility>
 
+#include "content/private_entries.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "release/release_check.h"
 #include "storage/files/folders.h"
+#include "storage/files/holes.h"
 
 namespace p2p::release {
 namespace {
@@ -36,8 +38,9 @@ Status create_folders(const fs::path& path) {
 }
 
 // The copy is writable for its owner, since the hard links of `--copy link` are not. With
-// `keeps_owners`, it has the owners of the original.
-Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_owners) {
+// `keeps_owners`, it has the owners of the original. Its top has only the `allowed` bits.
+Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_owners,
+                        mode_t allowed = ALLPERMS) {
   struct stat status {};
   if (lstat(from.c_str(), &status) != 0) return system_error("read", from, errno);
 
@@ -47,6 +50,12 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_own
     for (fs::directory_iterator each(from, failure), end; !failure && each != end;
          each.increment(failure))
       P2P_TRY(copy_for_sharing(each->path(), to / each->path().filename(), keeps_owners));
+  } else if (S_ISREG(status.st_mode) && allowed != ALLPERMS) {
+    // fs::copy() would give the file the mode of the original for a moment.
+    const Opened file = try_open_following(AT_FDCWD, from);
+    const int why =
+        file.fd ? try_copy_file(file, AT_FDCWD, to.c_str(), S_IRUSR | S_IWUSR) : file.error_number;
+    failure.assign(why, std::generic_category());
   } else {
     fs::copy(from, to, fs::copy_options::copy_symlinks, failure);
   }
@@ -54,7 +63,7 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_own
 
   if (keeps_owners && lchown(to.c_str(), status.st_uid, status.st_gid) != 0)
     return system_error("set the owner of", to, errno);
-  if (!S_ISLNK(status.st_mode) && chmod(to.c_str(), (status.st_mode & ALLPERMS) | S_IWUSR) != 0)
+  if (!S_ISLNK(status.st_mode) && chmod(to.c_str(), (status.st_mode & allowed) | S_IWUSR) != 0)
     return system_error("set the mode of", to, errno);
   return {};
 }
@@ -94,8 +103,9 @@ Status give_to_owner_of(const fs::path& top, const fs::path& inner) {
 Status link_published_files(const Manifest& manifest, const fs::path& release,
                             const fs::path& copy) {
   P2P_TRY(remove_tree(copy));
-  // An archive may have folders that are closed to others.
-  if (mkdir(copy.c_str(), manifest.archive ? S_IRWXU : ACCESSPERMS) != 0)
+  // The copy's folders do not get the modes of the release's.
+  const bool may_be_private = manifest.archive || !marked_below_top(manifest).empty();
+  if (mkdir(copy.c_str(), may_be_private ? S_IRWXU : ACCESSPERMS) != 0)
     return system_error("create", copy, errno);
 
   const Fd root(open(release.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
@@ -281,7 +291,8 @@ class SharedLinker {
       const Fd parent(open(data.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
       P2P_TRY(remove_tree(staged));
       P2P_TRY(copy_for_sharing(release_ / path, staged,
-                               geteuid() == 0 && manifest_ && manifest_->archive));
+                               geteuid() == 0 && manifest_ && manifest_->archive,
+                               is_in_private_folder(path) ? S_IRWXU : ALLPERMS));
       if (hands_over_)
         P2P_TRY(give_to_owner_of(folder_.shared(), path.parent_path() / kSharedCopyName));
       P2P_TRY(sync_file_system(parent.get(), staged));
@@ -291,6 +302,10 @@ class SharedLinker {
     }
     net::log_info("created ", data.string(), has_data ? " from the release" : "");
     return sync_parent_folder(data);
+  }
+
+  bool is_in_private_folder(const fs::path& path) const {
+    return manifest_ && is_in_private_subfolder(*manifest_, path.native());
   }
 
   // Creates shared/ and the folders of `inner` in it.

@@ -8,6 +8,7 @@ add_library(p2p_storage STATIC
   download/partial_folder.cc
   download/place.cc
   download/placer.cc
+  download/replaced_target.cc
   download/staged_tree.cc
   download/staging.cc
   download/store.cc

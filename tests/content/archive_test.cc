@@ -6,6 +6,7 @@
 #include <set>
 
 #include "base/random.h"
+#include "content/private_entries.h"
 #include "tests/content/support.h"
 
 using namespace p2p;

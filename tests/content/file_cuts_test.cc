@@ -93,7 +93,7 @@ TEST_CASE("version 4 takes any Linux name, but none that leaves the target") {
     CHECK((version_of(manifest) == 4 &&
            decode_manifest(encode_manifest(manifest)).value() == manifest));
     CHECK(first_colliding_paths(manifest).first.empty());
-    CHECK_FALSE(may_be_archive(encode_manifest(manifest)));
+    CHECK_FALSE(may_have_private_entries(encode_manifest(manifest)));
     CHECK_FALSE(validate_manifest(folder_of(manifest.entries)));
   }
   for (const std::string& path : {".."s, "a/../b"s, "/a"s, "a//b"s, "."s, "..\0a"s, ""s})

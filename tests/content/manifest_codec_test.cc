@@ -7,6 +7,8 @@
 #include "base/random.h"
 #include "content/file_cuts.h"
 #include "content/manifest.h"
+#include "content/name_pattern.h"
+#include "content/private_entries.h"
 #include "tests/base/msgpack_writer.h"
 #include "tests/content/support.h"
 
@@ -99,6 +101,24 @@ Manifest every_kind() {
                     symlink_to("f", "../x")});
 }
 
+Manifest with_marks_and_excludes() {
+  Manifest manifest = every_kind();
+  for (const std::size_t entry : {0, 1, 3}) manifest.entries[entry].is_private = true;
+  manifest.private_folders = {0, 1};
+  manifest.excludes = {".env", "!logs/keep"};
+  return manifest;
+}
+
+// The good fields in version 5.
+Bytes with_root_of_5(Bytes folders, std::vector<Write> excludes, std::uint64_t kind = 0) {
+  Fields fields = good_fields();
+  fields[kVersion].second = number(5);
+  fields[kRoot].second =
+      array({number(1), binary({}), binary(std::move(folders)), array(std::move(excludes))});
+  fields[kEntries].second = array({entry(kind, "a/b", number(70'000))});
+  return map_of(fields);
+}
+
 std::string random_name(Random& random) {
   static const std::vector<std::string> kParts = {"a",      "b.txt",  "foo... bar",
                                                   "\u00e9", "\u65e5", std::string(40, 'x')};
@@ -119,7 +139,7 @@ Entry random_entry(Random& random, const std::string& path) {
   }
 }
 
-Manifest random_manifest(Random& random) {
+Manifest random_plain_manifest(Random& random) {
   if (random.chance(0.2)) return single_file(random_name(random), random.below(5'000'000));
   const bool has_cuts = random.chance(0.5);
   std::set<std::string> paths;
@@ -138,6 +158,19 @@ Manifest random_manifest(Random& random) {
   manifest.chunk_bytes = kMinChunkBytes << random.below(7);
   if (has_cuts) manifest.cuts = cut_at_files(manifest.entries, manifest.chunk_bytes);
   return with_hashes(std::move(manifest));
+}
+
+Manifest random_manifest(Random& random) {
+  Manifest manifest = random_plain_manifest(random);
+  if (random.chance(0.3))
+    for (Entry& each : manifest.entries)
+      each.is_private = each.kind != Entry::Kind::kSymlink && random.chance(0.3);
+  const std::size_t folders = random.chance(0.3) ? parent_folders(manifest).size() : 0;
+  for (std::uint32_t i = 0; i < folders; ++i)
+    if (random.chance(0.3)) manifest.private_folders.push_back(i);
+  while (manifest.root == Manifest::Root::kFolder && random.chance(0.3))
+    manifest.excludes.push_back("*" + random_name(random));
+  return manifest;
 }
 
 }  // namespace
@@ -215,7 +248,8 @@ TEST_CASE("the encoding of a manifest is fixed") {
 }
 
 TEST_CASE("a manifest truncated at any offset is refused") {
-  for (const Manifest& manifest : {every_kind(), single_file("a", 200'000), folder_of({})}) {
+  for (const Manifest& manifest :
+       {every_kind(), with_marks_and_excludes(), single_file("a", 200'000), folder_of({})}) {
     const Bytes bytes = encode_manifest(manifest);
     for (std::size_t size = 0; size < bytes.size(); ++size)
       REQUIRE_FALSE(is_read(ByteView(bytes).first(size)));
@@ -231,7 +265,8 @@ TEST_CASE("a manifest with a byte behind it is refused") {
 }
 
 TEST_CASE("whatever becomes of a byte, a manifest that is read has exactly these bytes") {
-  for (const Manifest& manifest : {every_kind(), single_file("a", 70'000), folder_of({})}) {
+  for (const Manifest& manifest :
+       {every_kind(), with_marks_and_excludes(), single_file("a", 70'000), folder_of({})}) {
     const Bytes bytes = encode_manifest(manifest);
     for (std::size_t offset = 0; offset < bytes.size(); ++offset) {
       for (int value = 0; value < 256; ++value) {
@@ -301,7 +336,7 @@ TEST_CASE("a value of the wrong type is refused, and its field named") {
 }
 
 TEST_CASE("a later version is refused, and the refusal says what to do") {
-  CHECK(says(with(kVersion, number(5)), "version 5 (this p2p reads up to version 4)"));
+  CHECK(says(with(kVersion, number(6)), "version 6 (this p2p reads up to version 5)"));
   CHECK_FALSE(is_read(with(kVersion, number(0))));
   CHECK_FALSE(is_read(with(kVersion, number(UINT64_MAX))));
 }
@@ -325,6 +360,52 @@ TEST_CASE("a name with a backslash takes version 2, and nothing else does") {
   // It still leads nowhere else.
   for (const std::string path : {"../a\\b", "a\\b/../c", "/a\\b", "C:\\b"})
     CHECK_FALSE(read(2, kEntries, array({entry(0, path, number(70'000))})));
+}
+
+TEST_CASE("private marks and excludes take version 5, and nothing else does") {
+  const auto marked = decode_manifest(with_root_of_5({0, 0, 0, 1}, {text("*.log")}, 5));
+  REQUIRE(marked.has_value());
+  CHECK(marked->entries == std::vector<Entry>{{Entry::Kind::kExecutable, "a/b", 70'000, "", true}});
+  CHECK(marked_below_top(*marked) == std::vector<std::string_view>{"a", "a/b"});
+  CHECK(marked->excludes == std::vector<std::string>{"*.log"});
+
+  CHECK(is_read(with_root_of_5({}, {}, 4)));
+  CHECK(is_read(with_root_of_5({0, 0, 0, 0}, {})));
+  CHECK(is_read(with_root_of_5({}, {text("x")})));
+  CHECK(says(with_root_of_5({}, {}), "canonical"));
+  CHECK_FALSE(is_read(with(kVersion, number(5))));
+  CHECK(may_have_private_entries(with_root_of_5({}, {}, 4)));
+}
+
+TEST_CASE("marks and excludes that make no sense are refused") {
+  CHECK(says(with_root_of_5({0, 0, 0, 2}, {}), "does not exist"));
+  CHECK(says(with_root_of_5({0, 0, 0, 1, 0, 0, 0, 1}, {}), "not sorted"));
+  CHECK(says(with_root_of_5({0, 0, 0}, {}), "incomplete"));
+  CHECK(says(with_root_of_5({}, {text("")}), "exclude"));
+  CHECK(says(with_root_of_5({}, {}, 8), "kind of a manifest entry"));
+  CHECK(is_read(with_root_of_5({}, std::vector(kMaxExcludes, text("x")))));
+  CHECK_FALSE(is_read(with_root_of_5({}, std::vector(kMaxExcludes + 1, text("x")))));
+  CHECK_FALSE(is_read(with_root_of_5({}, {text("x"), text(std::string(kMaxExcludeBytes, 'x'))})));
+
+  Manifest link = every_kind(), single = single_file("a", 1);
+  link.entries.back().is_private = true;
+  single.excludes = {"x"};
+  CHECK_FALSE(validate_manifest(link).has_value());
+  CHECK_FALSE(validate_manifest(single).has_value());
+}
+
+TEST_CASE("an entry is private by its own mark, or by that of a folder above it") {
+  Manifest manifest = folder_of({file("a", 1), file("b/c/d", 1), file("b.txt", 1), file("e", 1)});
+  std::ranges::sort(manifest.entries, {}, &Entry::path);
+  manifest.entries[0].is_private = true;
+  manifest.private_folders = {1};
+  CHECK(private_entries(manifest) == std::vector{true, false, true, false});
+  CHECK(is_in_private_subfolder(manifest, "b/c"));
+  CHECK_FALSE(is_in_private_subfolder(manifest, "b"));
+
+  set_private_top(manifest, true);
+  CHECK(private_entries(manifest) == std::vector(4, true));
+  CHECK_FALSE(is_in_private_subfolder(manifest, "e"));
 }
 
 TEST_CASE("an entry is a kind, a path and what goes with the kind") {
@@ -435,7 +516,7 @@ TEST_CASE("a manifest over the size limit is refused, and one with the most chun
   manifest.chunk_hashes.resize(kMaxChunks);
   const Bytes bytes = encode_manifest(manifest);
   CHECK(bytes.size() > kMaxSmallManifestBytes);
-  CHECK_FALSE(may_be_archive(bytes));
+  CHECK_FALSE(may_have_private_entries(bytes));
   const auto decoded = decode_manifest(bytes);
   REQUIRE(decoded.has_value());
   CHECK(*decoded == manifest);

@@ -155,7 +155,7 @@ TEST_CASE("a sync skips only a few objects that stay listed") {
 }
 
 TEST_CASE(
-    "no target loses a file to a missing object, or to an empty prefix without --max-delete") {
+    "no target loses a file to a missing object, or to an empty prefix without --allow-empty") {
   using enum SyncSituation::Target;
   for (const auto target : {kPassedOn, kOverwritten, kOther})
     for (unsigned bits = 0; bits < 32; ++bits) {
@@ -163,7 +163,7 @@ TEST_CASE(
       const SyncSituation now{target, bit(0), bit(1), bit(2), bit(3), bit(4)};
       const SyncVerdict verdict = sync_verdict_for(now);
       const bool empties = !now.has_data && (target != kOther || now.would_delete_files);
-      const bool is_safe = !now.has_missing && (!empties || now.has_max_delete);
+      const bool is_safe = !now.has_missing && (!empties || now.allows_empty);
       CHECK((verdict == SyncVerdict::kCommit) == is_safe);
       if (verdict == SyncVerdict::kCommitWithoutDeletions)
         CHECK((target == kOther && !now.has_deleted));

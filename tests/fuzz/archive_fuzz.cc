@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "content/manifest.h"
+#include "content/private_entries.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   using Kind = p2p::Entry::Kind;

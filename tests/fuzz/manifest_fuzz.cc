@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "content/manifest.h"
+#include "content/private_entries.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const p2p::ByteView bytes(data, size);
@@ -21,5 +22,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   }
   const auto [first, second] = p2p::first_colliding_paths(*manifest);
   P2P_CHECK(first.empty() == second.empty());
+  P2P_CHECK(p2p::private_entries(*manifest).size() == manifest->entries.size());
+  P2P_CHECK(p2p::has_private_marks(*manifest) ==
+            (p2p::has_private_top(*manifest) || !p2p::marked_below_top(*manifest).empty()));
   return 0;
 }

@@ -38,6 +38,7 @@ class Maker(Hosts):
         self.kept = self.folder / "kept"
         self.kept.mkdir()
         self.env["XDG_STATE_HOME"] = str(self.kept / "state")
+        self.env["P2P_CHUNKING"] = "fixed"  # the tests expect the same ids in the files of all releases
         self.sources = self.folder / "sources"
         self.sources.mkdir()
         contents.make(self.sources)

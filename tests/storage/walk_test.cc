@@ -6,6 +6,7 @@
 
 #include <catch2/catch.hpp>
 
+#include "content/private_entries.h"
 #include "storage/scan/differences.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
@@ -109,9 +110,31 @@ TEST_CASE("notes name lost modes and symlinks that leave the folder") {
   CHECK(notes[0].starts_with("2 symlinks lead out"));
   CHECK(contains(notes[0], ": keys/out -> ../keys/../../x, root -> /etc; pass -L"));
   CHECK(notes[1].starts_with("2 private"));
-  CHECK(contains(notes[1], ": keys, keys/id; pass --archive"));
+  CHECK(contains(notes[1], ": keys, keys/id; pass --private keep"));
   CHECK(contains(notes[2], "setuid or setgid bit: su; pass --archive"));
   CHECK(scan_with({temp / "tree"}, kArchiveTree).notes == Lines{notes[0]});
+}
+
+TEST_CASE("private files and folders are marked, opened or refused") {
+  const TempFolder temp;
+  for (const char* name : {"keys/id", "keys/public", "open/file"})
+    write_file(temp / "tree" / name, "x");
+  for (const char* name : {"keys/public", "open/file"}) set_mode(temp / "tree" / name, 0644);
+  set_mode(temp / "tree", 0700);
+  set_mode(temp / "tree/open", 0755);
+  set_mode(temp / "tree/keys", 0751);
+  set_mode(temp / "tree/keys/id", 0640);
+  const auto walk = [&](PrivateEntries rule, std::vector<std::string> excludes = {}) {
+    return walk_paths({temp / "tree"},
+                      {.tree = {.excludes = std::move(excludes), .private_entries = rule}});
+  };
+
+  const Manifest kept = walk(PrivateEntries::kKeep)->manifest;
+  CHECK(marked_below_top(kept) == std::vector<std::string_view>{"keys", "keys/id"});
+  CHECK(has_private_top(kept));
+  CHECK(version_of(walk(PrivateEntries::kOpen)->manifest) == 1);
+  CHECK(contains(walk(PrivateEntries::kRefuse).error().message, "(keys, keys/id)"));
+  CHECK(version_of(walk(PrivateEntries::kRefuse, {"keys"})->manifest) == 1);
 }
 
 TEST_CASE("a file in the hundredth folder is seeded") {

@@ -16,10 +16,26 @@ final    afterwards the two runs differ in so much that the rest of the script i
 of       the class of commands.py whose steps the function gets, as an instance; by default Step, for all
 """
 
+from tests.kit.harness import LIMIT, USAGE
 from tests.upgrade.breaks import Correction
+from tests.upgrade.commands import Sync
 
 CORRECTIONS = []
 
 
 def correction(**fields):
     return lambda function: CORRECTIONS.append(Correction(function, **fields))
+
+
+ALLOW_EMPTY = "Pass `--allow-empty` to empty the copy of a prefix"
+
+
+@correction(step=ALLOW_EMPTY, loss="all files of a target", refuses=True, of=Sync)
+def max_delete_empties_no_copy(sync):
+    is_refused = sync.has("--max-delete") and sync.exits[1] == USAGE
+    return is_refused and not sync.selected() and bool(sync.deleted(sync.old)) and sync.is_about_result()
+
+
+@correction(step=ALLOW_EMPTY, gain="the refusal names the empty prefix, and not the limit", of=Sync)
+def an_empty_prefix_is_refused_before_the_limit(sync):
+    return sync.exits == (LIMIT, USAGE) and not sync.selected() and sync.is_about_output()

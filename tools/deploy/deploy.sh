@@ -2,7 +2,7 @@
 # Installs p2p on many hosts and deploys releases to them over ssh, without Ansible. See docs/installation.md and docs/deploy.md.
 #
 #   deploy.sh HOSTS install [--package DEB-OR-RPM]... [--key FILE] [--agent AGENT.toml] [--tracker TRACKER.toml] [--images ADDR:PORT]
-#   deploy.sh HOSTS release FOLDER LINK-PATH-OR-ID [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
+#   deploy.sh HOSTS release FOLDER LINK-PATH-OR-ID [--keep N] [--private MODE] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
 #   deploy.sh HOSTS rollback FOLDER BAD [--shared PATH]... [--before COMMAND] [--then COMMAND]     BAD: its link, id or path
 #   deploy.sh HOSTS status FOLDER
 #   deploy.sh HOSTS follow FOLDER NAME-LINK [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FOLLOW-FLAG...]
@@ -15,6 +15,7 @@
 # ID is a release that the hosts have kept, and BAD is the release to roll back. For both, the short id from a summary is enough
 # (8 or more digits). An existing path takes precedence over an id. For `follow`, see docs/names.md.
 # --shared, --before and --then are the flags of `p2p deploy` and `p2p follow`.
+# A release with files that other users cannot read is refused, unless --private says to `keep` them private or to `open` them.
 # --package may be given twice, with a .deb and an .rpm: each host installs its own format.
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #
@@ -100,11 +101,11 @@ all_hosts() {
   return 1
 }
 
-# link_of PATH: seeds it, and prints its link. An agent goes on by itself; else this does, until all are done.
+# link_of PATH PRIVATE: seeds it, and prints its link. An agent goes on by itself; else this does, until all are done.
 link_of() {
   local link
   : >"$WORK/link"
-  p2p seed "$1" </dev/null >"$WORK/link" 2>"$WORK/seed.log" &
+  P2P_SEED_PRIVATE=$2 p2p seed "$1" </dev/null >"$WORK/link" 2>"$WORK/seed.log" &
   echo $! >"$WORK/seed.pid"
   # The first line comes when all of it is hashed.
   while kill -0 "$(<"$WORK/seed.pid")" 2>/dev/null && [[ ! -s $WORK/link ]]; do sleep 0.1; done
@@ -113,6 +114,27 @@ link_of() {
     return 1
   }
   echo "$link"
+}
+
+# ids_of PATH: the ids that its release may have, separated by commas. 0.8.0 has cut at fixed offsets.
+ids_of() {
+  local how
+  {
+    P2P_INSPECT_PRIVATE=keep p2p inspect --json --chunking files "$1" || return 1
+    for how in files,open fixed,open fixed,keep; do # not every folder allows these
+      P2P_INSPECT_PRIVATE=${how#*,} p2p inspect --json --chunking "${how%,*}" "$1" 2>/dev/null || true
+    done
+  } | grep -oE '"content":"[0-9a-f]{64}"' | cut -d '"' -f 4 | paste -sd ,
+}
+
+# private_of WORD...: the value of --private
+private_of() {
+  local mode=refuse
+  while (($# >= 2)) && [[ $1 != -- ]]; do
+    if [[ $1 == --private ]]; then mode=$2; fi
+    shift 2
+  done
+  echo "$mode"
 }
 
 # bundle SCRIPT [LINE]: what the hosts are to run, and what it is to read
@@ -153,15 +175,17 @@ install() {
 
 # release and rollback FOLDER VERSION ...
 on_versions() {
-  local command=$1 folder=${2:-} version=${3:-} link
+  local command=$1 folder=${2:-} version=${3:-} link private
+  private=$(private_of "${@:4}")
+  [[ $private =~ ^(keep|open|refuse)$ ]] || usage "--private takes keep or open"
   [[ -n $folder && -n $version ]] || usage "$command: a folder on the hosts and a link, path or id are required"
   if [[ $version == - ]]; then
     read -r link || die 'no link on stdin'
   elif [[ -e $version ]]; then
     if [[ $command == rollback ]]; then
-      link=$(p2p inspect --json "$version" | grep -oE '"content":"[0-9a-f]{64}"' | cut -d '"' -f 4)
+      link=$(ids_of "$version") || die "cannot inspect '$version' (see above)"
     else
-      link=$(link_of "$version") || die "cannot seed '$version' (see above)"
+      link=$(link_of "$version" "$private") || die "cannot seed '$version' (see above)"
       echo "link: $link"
     fi
   elif [[ $version == *[pP]2[pP]://* || $version =~ ^[0-9a-f]{8,64}$ ]]; then
@@ -170,7 +194,7 @@ on_versions() {
     die "'$version' is neither a link nor an existing path, nor an id of 8 or more digits"
   fi
   bundle release.sh "$link"
-  all_hosts "$folder" "$command" - "${@:4}"
+  all_hosts "$folder" "$command" - --private "$private" "${@:4}"
 }
 
 status() {

@@ -2,14 +2,15 @@
 # Runs on a host: installs a release in FOLDER/releases/ID and points FOLDER/current at it. A wrapper around `p2p deploy`, which
 # the Ansible role and deploy.sh run over ssh.
 #
-#   release.sh FOLDER release LINK [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
+#   release.sh FOLDER release LINK [--keep N] [--private MODE] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
 #   release.sh FOLDER rollback BAD [--shared PATH]... [--before COMMAND] [--then COMMAND]    does nothing unless BAD is current
 #   release.sh FOLDER status
 #   release.sh FOLDER serve LINK [-- SEED-FLAG...]     seeds that release while the caller runs, unless the host has an agent
 #
 #   LINK, BAD: `-` reads it from stdin, which keeps it out of the process list. N: how many releases to keep, including the
 #   current one; 3 by default. BAD: a link, an id, or at least its first 8 digits. `release` also takes such an id in place of
-#   LINK, if the host has kept that release. The flags are those of `p2p deploy`.
+#   LINK, if the host has kept that release. The flags are those of `p2p deploy`. BAD may also be several whole ids, separated
+#   by commas, of which the current one counts.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
 # of `p2p fetch`.
@@ -26,13 +27,19 @@ is_short_id() {
   [ ${#1} -ge 8 ] && [ ${#1} -lt 64 ]
 }
 
-# Expands the short id in $link. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
+is_id_list() {
+  case $1 in *[!0-9a-f,]*) return 1 ;; *,*) return 0 ;; *) return 1 ;; esac
+}
+
+# Expands the short id in $link, or picks one of its ids. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
 expand_bad_id() {
   current=$(readlink "$folder/current") || true
   current=${current%/}
   current=${current##*/}
-  if [ "${current#"$link"}" != "$current" ]; then
+  if [ "${current#"$link"}" != "$current" ] || printf '%s\n' "$link" | tr , '\n' | grep -qxF -e "${current:-none}"; then
     link=$current
+  elif is_id_list "$link"; then
+    link=${link%%,*}
   else
     link=$(printf '%-64s' "$link" | tr ' ' 0) # a full id that is not current either
   fi
@@ -61,8 +68,10 @@ while [ "$unread" -gt 0 ] && [ "$1" != -- ]; do
     --keep) keep=${2:-} ;;
     --then) command=${2:-} ;;
     --before) before=${2:-} ;;
+    # A variable, since 0.8.0 has no such flag. Only a seeder can open private files, so a link that has some is refused.
+    --private) if [ "${2:-}" = keep ]; then export P2P_DEPLOY_PRIVATE=keep; else export P2P_DEPLOY_PRIVATE=refuse; fi ;;
     --shared) [ "$action" = serve ] || set -- "$@" "--shared=${2:-}" ;;
-    *) usage "only --keep, --shared, --before and --then may come before --" ;; # $1 may be a secret
+    *) usage "only --keep, --private, --shared, --before and --then may come before --" ;; # $1 may be a secret
   esac
   [ "$unread" -ge 2 ] || usage "$1 needs a value"
   shift 2
@@ -85,7 +94,7 @@ p2p=$(command -v p2p) || die 1 "p2p is not installed"
 case $("$p2p" --version) in
   'p2p 0.'[1-7].*) die 1 "$p2p is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the scripts of 0.8.0, and then to this version" ;;
 esac
-if [ "$action" = rollback ] && is_short_id "$link"; then expand_bad_id; fi
+if [ "$action" = rollback ] && { is_short_id "$link" || is_id_list "$link"; }; then expand_bad_id; fi
 
 case $action in
   status) exec "$p2p" deploy "$folder" status ;;

@@ -65,16 +65,29 @@ void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
              "covers them")
       ->group(FlagGroup::kSelection)
       ->frequent();
+  add_flag_option(
+      command, "--private MODE", flags.private_entries,
+      "For files and folders that other users cannot read: `keep` them private in every "
+      "copy (the default), `open` them, or `refuse` them (the default of publish)")
+      ->one_of({"keep", "open", "refuse"})
+      ->group(FlagGroup::kSelection);
   add_flag_option(command, "--chunking MODE", flags.chunking,
-                  "How to cut a folder into chunks: `fixed` (the default), or `files`, so that an "
-                  "update reads only the changed files. That changes the id")
+                  "How to cut a folder into chunks: at the borders of `files` (the default), or "
+                  "at `fixed` offsets. That changes the id")
       ->group(FlagGroup::kSelection);
 }
 
 Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {
-  TreeOptions tree{{}, flags.dereference, flags.archive, flags.chunking == "files"};
-  if (!tree.cuts_at_files && !flags.chunking.empty() && flags.chunking != "fixed")
+  TreeOptions tree{{}, flags.dereference, flags.archive, flags.chunking != "fixed"};
+  if (tree.cuts_at_files && !flags.chunking.empty() && flags.chunking != "files")
     return usage_error("--chunking: must be fixed or files, not " + flags.chunking);
+  tree.private_entries = flags.private_entries == "open"     ? PrivateEntries::kOpen
+                         : flags.private_entries == "refuse" ? PrivateEntries::kRefuse
+                                                             : PrivateEntries::kKeep;
+  if (tree.archive && tree.private_entries == PrivateEntries::kOpen)
+    return usage_error(
+        "--private open and --archive cannot be combined: an archive keeps its modes");
+
   for (const std::string& path : flags.exclude_from) {
     P2P_ASSIGN(const auto patterns, read_ignore_file(path));
     tree.excludes.insert(tree.excludes.end(), patterns.begin(), patterns.end());
@@ -82,6 +95,7 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
   tree.excludes.insert(tree.excludes.end(), flags.exclude.begin(), flags.exclude.end());
   if (const auto parsed = parse_excludes(tree.excludes); !parsed)
     return usage_error("--exclude: " + parsed.error().message);
+  tree.records_excludes = !tree.excludes.empty();
   if (paths.size() != 1) return tree;
   if (std::error_code ignored; std::filesystem::is_regular_file(paths.front(), ignored))
     for (const char* flag : {"--exclude", "--exclude-from"})
@@ -92,7 +106,7 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
 
 void warn_of_unused_tree_flags(const std::string& reason) {
   for (const char* flag :
-       {"--exclude", "--exclude-from", "--dereference", "--archive", "--chunking"})
+       {"--exclude", "--exclude-from", "--dereference", "--archive", "--private", "--chunking"})
     warn_of_no_effect(flag, reason);
 }
 

@@ -13,7 +13,7 @@ namespace p2p::cli {
 struct TreeFlags {
   std::vector<std::string> exclude, exclude_from;
   bool dereference = false, archive = false;
-  std::string chunking;
+  std::string chunking, private_entries;  // empty if not given
 };
 
 // The file may be a pipe. Of a longer one, it returns `max_bytes` and one more.
@@ -22,11 +22,11 @@ Result<std::string> read_flag_file(const char* flag, const std::string& path,
 
 // --exclude, --exclude-from and --dereference.
 void add_selection_flags(CommandSpec& command, TreeFlags& flags);
-// Those, --archive and --chunking.
+// Those, --archive, --private and --chunking.
 void add_tree_flags(CommandSpec& command, TreeFlags& flags);
 
 // Reads the files of --exclude-from, which may be pipes, so call it once. As in git, --exclude
-// overrides them. `paths` are those that will be walked.
+// overrides them. `paths` are those that will be walked. The result has the defaults of `seed`.
 Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths);
 
 // For a command that walks no path this time.

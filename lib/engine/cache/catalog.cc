@@ -14,6 +14,7 @@
 #include "absl/strings/strip.h"
 #include "base/hex_id.h"
 #include "base/limits.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
@@ -58,13 +59,13 @@ ContentId subject_of_index(const EntryRecord& record) {
 
 // Copies of a content may share its files with the store (hard links): nobody is to change them by
 // mistake. All may read them, so that a link is of use to others than its maker; but only the
-// store's owner may read the private files of an archive.
+// store's owner may read private files.
 Status make_read_only(const Manifest& manifest, const fs::path& parent, const std::string& name) {
   const bool folder = manifest.root == Manifest::Root::kFolder;
   const fs::path shown = folder ? parent / name : parent;
   const Fd root(::open(shown.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
   if (!root) return system_error("open the folder", shown, errno);
-  const std::vector<bool> is_private = private_entries(manifest);
+  const std::vector<bool> is_private = private_in_store(manifest);
   return in_batches(manifest.entries.size(), [&](std::size_t first, std::size_t end) -> Status {
     for (std::size_t i = first; i < end; ++i) {
       const p2p::Entry& entry = manifest.entries[i];
@@ -82,7 +83,7 @@ Status make_read_only(const Manifest& manifest, const fs::path& parent, const st
 }
 
 bool may_have_private_files(ByteView encoded_manifest) {
-  if (!may_be_archive(encoded_manifest)) return false;
+  if (!may_have_private_entries(encoded_manifest)) return false;
   const auto manifest = decode_manifest(encoded_manifest);
   return !manifest || std::ranges::count(private_entries(*manifest), true) > 0;
 }

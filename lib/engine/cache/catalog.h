@@ -4,7 +4,7 @@
 //   clock             engine/cache/cache.h, in seconds, as text
 //   suspects          engine/cache/store_suspects.h
 //   names             what origins said of names, a JSON object a line (agent/store_blobs.h)
-//   contents/ID/      one content, ID in hex; mode 0700 if it is an archive with private files
+//   contents/ID/      one content, ID in hex; mode 0700 if it has private files
 //     holding         engine/cache/entry_record.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)

@@ -15,7 +15,7 @@ namespace fs = std::filesystem;
 bool has_holes(const struct stat& status) { return status.st_blocks * S_BLKSIZE < status.st_size; }
 
 bool is_finished_file(const struct stat& status, const Entry& entry, const Placement& placement) {
-  if (!S_ISREG(status.st_mode) || status.st_nlink != 1) return false;
+  if (!S_ISREG(status.st_mode) || status.st_nlink != 1 || entry.is_private) return false;
   if (static_cast<std::uint64_t>(status.st_size) != entry.size_bytes) return false;
   if ((status.st_mode & 07777) != finished_mode(entry, status.st_mode)) return false;
   return !placement.allocates || !has_holes(status);

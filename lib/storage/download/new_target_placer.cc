@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <cstdio>
 
+#include "storage/download/replaced_target.h"
 #include "storage/download/tree_placer.h"
 
 namespace p2p {
@@ -54,8 +55,25 @@ class NewTargetPlacer final : public TreePlacer {
     return part_ ? note_ends(staging, record_) : Status();
   }
 
+  Status limit_to_replaced(Staging& staging) {
+    if (job_.restore_job.restore == Restore::kNothing) return {};
+    P2P_ASSIGN(
+        const auto limited,
+        keep_as_closed({staging.partial().fd().get(), PartialFolder::kData},
+                       {parent_.get(), job_.target_name()}, job_.restore_job.restore, job_.target));
+    if (!limited || !job_.restores() || !job_.is_folder()) return {};
+
+    // The staged folder has all bits of its owner until it has been moved.
+    top_ = *limited;
+    top_->mode &= job_.manifest->archive->folders.front().mode | ~mode_t{S_IRWXU};
+    if (job_.restore_job.restore != Restore::kAll)
+      std::erase_if(top_->xattrs, [](const Xattr& each) { return each.name == kAccessAcl; });
+    return {};
+  }
+
   Result<Fd> prepare_move(Staging& staging) override {
     const Fd& root = job_.is_folder() ? staging.data() : parent_;
+    if (job_.options.overwrite) P2P_TRY(limit_to_replaced(staging));
     if (job_.restores()) P2P_TRY(open_target_folders(root, chosen_folders()));
     return duplicate(root, job_.target);
   }

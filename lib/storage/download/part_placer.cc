@@ -30,6 +30,7 @@ class PartPlacer final : public TreePlacer {
  private:
   Status examine(Staging&) override {
     P2P_TRY(choose());
+    P2P_TRY(limit_top(old_target_));
     return shown_parent_ == job_.target ? close_volume() : Status();
   }
 

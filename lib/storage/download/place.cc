@@ -8,6 +8,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "base/hex_id.h"
 #include "os/mounts.h"
 #include "storage/download/partial_folder.h"
 #include "storage/download/target_folders.h"
@@ -78,6 +79,11 @@ Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest&
     fs::create_directories(output->parent_path(), failure);
   if (failure) return system_error("create the folder", *output, failure.value());
   return intended_place(output, manifest);
+}
+
+std::optional<ContentId> release_at(const std::filesystem::path& real) {
+  if (real.parent_path().filename() != "releases") return std::nullopt;
+  return id_of_hex<ContentId>(real.filename().string());
 }
 
 Status check_unambiguous(const std::optional<fs::path>& output, const Manifest& manifest,

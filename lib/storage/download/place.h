@@ -46,6 +46,12 @@ struct Placement {
   ProjectGroups project_groups = {};
   std::vector<SourceExclude> excludes = {};
   unsigned round = 0;  // a later round of `cp` has only the files that have changed meanwhile
+  bool deletes_excluded = false;  // Manifest::excludes protect nothing
+  bool allows_empty = false;      // see sync_verdict_for()
+  // The target is FOLDER/releases/ID. Its top is never closed for a private mark, and root gives
+  // its private entries to the owner of FOLDER.
+  bool is_release = false;
+  bool refuses_private = false;  // see refuse_private_entries()
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends
@@ -61,6 +67,9 @@ std::filesystem::path intended_place(const std::optional<std::filesystem::path>&
 // the two places, while the content's files are at the other.
 Status check_unambiguous(const std::optional<std::filesystem::path>& output,
                          const Manifest& manifest, const Placement& placement);
+
+// Whether the real path is that of a release of `deploy` or `follow`, and of which.
+std::optional<ContentId> release_at(const std::filesystem::path& real);
 
 enum class Standing {
   kFree,    // nothing is there, or what may be replaced

@@ -30,6 +30,8 @@ struct StoreJob {
 
   std::string target_name() const { return target.filename(); }
   bool is_folder() const { return manifest->root == Manifest::Root::kFolder; }
+  // See Placement::is_release.
+  void install_as_release(const std::filesystem::path& release);
   bool restores() const { return manifest->archive && restore_job.restore != Restore::kNothing; }
   // The further names among these entries, if their links are restored.
   HardLinks links_among(const std::vector<bool>& chosen) const;

@@ -10,6 +10,7 @@
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
 #include "storage/records/url_copy.h"
+#include "storage/scan/walk.h"
 #include "storage/update/update.h"
 
 namespace p2p {
@@ -79,6 +80,9 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   job.restore_job.restore = options.placement.restore;
   job.restore_job.policy = options.placement.access;
   job.restore_job.project_groups = options.placement.project_groups;
+  if (options.placement.is_release) job.install_as_release(target);
+  if (options.placement.refuses_private)
+    P2P_TRY(refuse_private_entries(*job.manifest, job.manifest->name));
   P2P_TRY(check_owners(job));
   if (const auto& copy = options.placement.url_copy)
     P2P_TRY(copy->check_not_overtaken(options.overwrite));
@@ -145,6 +149,9 @@ const char* Store::why_not_shared(CopyMode mode) const {
   if (update() != nullptr) return "an update copies the files that change";
   if (mode != CopyMode::kLink) return nullptr;
   if (impl_->job.restores()) return "a hard link cannot have the archive's metadata";
+  if (struct stat old{}; !impl_->job.is_folder() && lstat(target().c_str(), &old) == 0 &&
+                         S_ISREG(old.st_mode) && (~old.st_mode & (S_IRGRP | S_IROTH)) != 0)
+    return "a hard link would be more open than the file that it replaces";
   return impl_->job.options.placement.allocates ? "--allocate needs files of its own" : nullptr;
 }
 

@@ -11,6 +11,7 @@
 #include "content/hash_chunks.h"
 #include "os/reflink.h"
 #include "storage/download/staging.h"
+#include "storage/files/holes.h"
 
 namespace p2p {
 namespace {
@@ -113,6 +114,8 @@ class Staging::Copier {
     if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
       return damaged(folder ? source_ / name : source_);
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
+    if (mode_ == CopyMode::kLink && !may_link(entry, file.status))
+      return copy(entry, file, root, target, shown / target);
     const int failure =
         mode_ == CopyMode::kLink ? link(file.fd, root, target) : clone(file.fd, root, target);
     if (failure == 0) return {};
@@ -121,6 +124,26 @@ class Staging::Copier {
         Cause::kUnsupported, mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
         source_.string(), " to ", job_.target.string(),
         ": both must be on one file system that supports it, and this user needs permission");
+  }
+
+  // A link has the mode and the owner of the store's file.
+  bool may_link(const Entry& entry, const struct stat& stored) const {
+    if (!entry.is_private) return true;
+    return (stored.st_mode & (S_IRWXG | S_IRWXO)) == 0 && stored.st_uid == geteuid() &&
+           !job_.restore_job.private_owner;
+  }
+
+  Status copy(const Entry& entry, const Opened& file, int root, const std::string& target,
+              const fs::path& shown) const {
+    FolderCursor cursor(root);
+    const int folder = cursor.open(folder_part(target));
+    const std::string name = name_part(target);
+    if (const int failure = try_copy_file(file, folder, name.c_str(), S_IRUSR | S_IWUSR))
+      return system_error("copy to", shown, failure);
+
+    const Opened made = try_open_beneath(folder, name, O_RDONLY, 0);
+    if (!made.fd) return open_error(shown, made.error_number);
+    return finish_mode(made, entry, staging_.job_.restore_job, shown);
   }
 
   // These two return 0 or an error number.

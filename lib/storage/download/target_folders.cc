@@ -11,6 +11,16 @@
 #include "storage/files/project_groups.h"
 
 namespace p2p {
+namespace {
+
+Error open_foreign_folder(const std::filesystem::path& shown) {
+  return exists_error("the content is private, but ", shown.string(),
+                      " is accessible to all users and owned by another user; have its owner run "
+                      "chmod o= on it, or use a subfolder, as with fetch -o ",
+                      shown.string(), "/");
+}
+
+}  // namespace
 
 std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vector<bool>& chosen,
                                       Restore restore) {
@@ -18,19 +28,22 @@ std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vecto
       manifest.archive && restore != Restore::kNothing ? &*manifest.archive : nullptr;
   const std::vector<std::string_view> parents = parent_folders(manifest, true);
   if (parents.empty()) return {};
-  std::vector<ContentFolder> folders{{"", archive != nullptr ? &archive->folders[0] : nullptr}};
+  const auto parent_at = [&](std::size_t i) {
+    return ContentFolder{parents[i], archive != nullptr ? &archive->folders[i] : nullptr,
+                         std::ranges::binary_search(manifest.private_folders, i)};
+  };
+  std::vector<ContentFolder> folders{parent_at(0)};
   std::vector<std::size_t> waiting;  // the folders above the current entry that are not listed yet
   for (std::size_t i = 0, next = 1; i < manifest.entries.size(); ++i) {
     const Entry& entry = manifest.entries[i];
     while (!waiting.empty() && !is_below(entry.path, parents[waiting.back()])) waiting.pop_back();
     while (next < parents.size() && is_below(entry.path, parents[next])) waiting.push_back(next++);
     if (!chosen[i]) continue;
-    for (const std::size_t parent : waiting)
-      folders.push_back(
-          {parents[parent], archive != nullptr ? &archive->folders[parent] : nullptr});
+    for (const std::size_t parent : waiting) folders.push_back(parent_at(parent));
     waiting.clear();
     if (entry.kind == Entry::Kind::kEmptyFolder)
-      folders.push_back({entry.path, archive != nullptr ? &archive->entries[i] : nullptr});
+      folders.push_back(
+          {entry.path, archive != nullptr ? &archive->entries[i] : nullptr, entry.is_private});
   }
   return folders;
 }
@@ -63,14 +76,35 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   const std::string name = name_part(folder.path);
   if (replaces && unlinkat(parent, name.c_str(), 0) != 0 && errno != ENOENT)
     return system_error("replace", shown_ / folder.path, errno);
-  if (mkdirat(parent, name.c_str(), folder.metadata != nullptr ? 0700 : 0777) != 0)
+  const bool starts_closed = folder.metadata != nullptr || folder.is_private;
+  if (mkdirat(parent, name.c_str(), starts_closed ? 0700 : 0777) != 0)
     return system_error("create the folder", shown_ / folder.path, errno);
-  if (folder.metadata == nullptr) return {};
+  if (!starts_closed) return {};
   P2P_ASSIGN(const int fd, open(folder.path));
+  if (folder.is_private) return make_private(fd, folder.path);
   if (!job_.policy.inherits) remove_acls(fd);
   P2P_TRY(keep_project_group(fd, *folder.metadata, job_.project_groups, shown_ / folder.path));
   job_.keeps_access = true;
   return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
+}
+
+Status TargetFolders::make_private(int fd, std::string_view path) {
+  constexpr mode_t kKept = ALLPERMS & ~(S_IRWXG | S_IRWXO);
+  if (path.empty() && job_.ignores_private_top) return {};
+  struct stat status {};
+  if (fstat(fd, &status) != 0) return system_error("stat", shown_ / path, errno);
+
+  P2P_TRY(give_to_private_owner(fd, status, job_, shown_ / path));
+  if (const auto mode = read_only_modes_.find(path); mode != read_only_modes_.end())
+    mode->second &= kKept;
+  if ((status.st_mode & (S_IRWXG | S_IRWXO)) == 0 || fchmod(fd, status.st_mode & kKept) == 0)
+    return {};
+
+  // Only its owner can close a team's folder, and all other users are kept out already.
+  if (is_refused_by_file_system(errno) && (status.st_mode & S_IRWXO) == 0) return {};
+  return is_left_to_its_owner(path, status) && path.empty()
+             ? open_foreign_folder(shown_)
+             : system_error("set the mode of", shown_ / path, errno);
 }
 
 Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
@@ -95,11 +129,7 @@ Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
                ? Status()
                : unless_foreign(system_error("set the mode of", shown_ / folder.path, errno),
                                 status, folder.metadata->mode, job_);
-  if ((surplus & S_IXOTH) == 0) return {};
-  return exists_error("the content is private, but ", shown_.string(),
-                      " is accessible to all users and owned by another user; have its owner run "
-                      "chmod o= on it, or use a subfolder, as with fetch -o ",
-                      shown_.string(), "/");
+  return (surplus & S_IXOTH) == 0 ? Status() : open_foreign_folder(shown_);
 }
 
 Status TargetFolders::prepare(bool replaces) {
@@ -107,6 +137,7 @@ Status TargetFolders::prepare(bool replaces) {
     const int fd = cursor_.open(folder.path);
     if (fd >= 0) {
       if (folder.metadata != nullptr) P2P_TRY(restrict(fd, folder));
+      if (folder.is_private) P2P_TRY(make_private(fd, folder.path));
     } else if (is_missing_or_other(errno)) {
       P2P_TRY(create(folder, replaces));
     } else if (folder.path != kLostAndFound) {

@@ -20,6 +20,7 @@ inline constexpr std::string_view kLostAndFound = "lost+found";
 struct ContentFolder {
   std::string_view path;               // "" for the root; points into the manifest
   const Metadata* metadata = nullptr;  // null if none is restored
+  bool is_private = false;             // by its mark
 };
 
 // The chosen empty folders, and the folders above chosen entries. Parents come first.
@@ -35,9 +36,9 @@ class TargetFolders {
   TargetFolders(std::vector<ContentFolder> folders, int root, std::filesystem::path shown,
                 RestoreJob& job);
 
-  // Creates the missing folders. Takes from the others the access that their metadata does not
-  // grant, so that no file arrives in a folder that is too open. With `replaces`, a file or symlink
-  // in a folder's place is removed.
+  // Creates the missing folders. Takes from the others the access that their metadata or mark
+  // does not grant, so that no file arrives in a folder that is too open. With `replaces`, a file
+  // or symlink in a folder's place is removed.
   Status prepare(bool replaces);
   // A descriptor that is valid until the next call. A read-only folder is writable until finish().
   Result<int> open_for_change(std::string_view folder);
@@ -46,6 +47,7 @@ class TargetFolders {
 
  private:
   Status create(const ContentFolder& folder, bool replaces);
+  Status make_private(int fd, std::string_view path);
   Status restrict(int fd, const ContentFolder& folder) const;
   Result<int> open(std::string_view folder);
 

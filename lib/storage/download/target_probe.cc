@@ -5,17 +5,42 @@
 
 #include <cerrno>
 
+#include "content/private_entries.h"
+
 namespace p2p {
+namespace {
+
+// Some file systems, such as FAT and CIFS, have one mode for all files, and may ignore a chmod.
+Status probe_privacy(const PartialFolder& partial, const std::filesystem::path& target) {
+  const int folder = partial.fd().get();
+  const Fd file(openat(folder, "probe", O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+  if (!file) return {};  // the download reports a full disk
+
+  struct stat made {};
+  fchmod(file.get(), 0600);
+  const bool is_open = fstat(file.get(), &made) == 0 && (made.st_mode & S_IROTH) != 0;
+  unlinkat(folder, "probe", 0);
+  if (!is_open) return {};
+  return io_error(Cause::kUnsupported, "the file system of ", target.string(),
+                  " cannot keep the content's private files from other users; fetch to another "
+                  "one, or seed the content with --private open");
+}
+
+}  // namespace
 
 Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
                          const std::vector<bool>& entries, RestoreJob& job,
                          const std::filesystem::path& target) {
   const bool restores = manifest.archive && job.restore != Restore::kNothing;
   bool has_symlink = false, has_hard_link = false;
+  bool has_private = manifest.private_folders.size() >
+                     (job.ignores_private_top && has_private_top(manifest) ? 1U : 0U);
   for (std::size_t i = 0; i < entries.size(); ++i) {
+    has_private |= entries[i] && manifest.entries[i].is_private;
     has_symlink |= entries[i] && manifest.entries[i].kind == Entry::Kind::kSymlink;
     has_hard_link |= entries[i] && restores && manifest.archive->first_names[i] != i;
   }
+  if (has_private && job.restore != Restore::kNothing) P2P_TRY(probe_privacy(partial, target));
   if (!has_symlink && !restores) return {};
 
   // PartialFolder::remove() knows both names.

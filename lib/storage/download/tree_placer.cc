@@ -6,9 +6,11 @@
 #include <cerrno>
 #include <set>
 
+#include "content/private_entries.h"
 #include "os/mounts.h"
 #include "storage/files/project_groups.h"
 #include "storage/files/sync_set.h"
+#include "storage/update/permissions.h"
 #include "storage/update/surplus.h"
 
 namespace p2p {
@@ -89,10 +91,24 @@ Status TreePlacer::begin(Staging& staging) {
                        .present = Bitfield(job_.zeros.size())});
 }
 
-Status TreePlacer::close_volume() const {
+std::vector<ContentFolder> TreePlacer::chosen_folders() const {
+  auto folders = folders_of(*job_.manifest, chosen_entries(), job_.restore_job.restore);
+  if (top_) folders.front().metadata = &*top_;
+  return folders;
+}
+
+Status TreePlacer::limit_top(const Fd& existing) {
   if (!job_.restores()) return {};
-  return TargetFolders({{"", &job_.manifest->archive->folders.front()}}, parent_.get(), job_.target,
-                       job_.restore_job)
+  struct stat status {};
+  if (fstat(existing.get(), &status) != 0) return system_error("stat", job_.target, errno);
+  P2P_ASSIGN(const Metadata found, read_metadata(existing.get(), status, job_.target));
+  top_ = without_gains(job_.manifest->archive->folders.front(), found, job_.restore_job.restore);
+  return {};
+}
+
+Status TreePlacer::close_volume() const {
+  if (!job_.restores() && !has_private_top(*job_.manifest)) return {};
+  return TargetFolders({chosen_folders().front()}, parent_.get(), job_.target, job_.restore_job)
       .prepare(false);
 }
 
@@ -135,6 +151,13 @@ Status TreePlacer::finish(Staging& staging) {
       return remove_unchosen(staging.data(), staging.partial().data_path());
     }));
     P2P_TRY(on_complete(staging));
+  }
+  if (job_.is_folder() && has_private_marks(*job_.manifest)) {
+    std::vector<ContentFolder> folders = chosen_folders();
+    std::erase_if(folders, [](const ContentFolder& each) { return !each.is_private; });
+    P2P_TRY(TargetFolders(std::move(folders), staging.data().get(), staging.partial().data_path(),
+                          job_.restore_job)
+                .prepare(false));
   }
   if (job_.restores()) {
     P2P_ASSIGN(const Staging::FilesLock frozen, staging.freeze());

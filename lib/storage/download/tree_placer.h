@@ -30,9 +30,9 @@ class TreePlacer : public Placer {
   };
   virtual Result<Moved> move(Staging& staging, Fd root) = 0;
 
-  std::vector<ContentFolder> chosen_folders() const {
-    return folders_of(*job_.manifest, chosen_entries(), job_.restore_job.restore);
-  }
+  std::vector<ContentFolder> chosen_folders() const;
+  // For an existing top folder that stays: an archive's metadata must not open it.
+  Status limit_top(const Fd& existing);
   // Keeps the folder as private as the content, before anything is moved into it.
   Status close_volume() const;
   // Sets the ends of the record's last fetch, which must all be staged.
@@ -41,6 +41,8 @@ class TreePlacer : public Placer {
   Status move_entries(Staging& staging, const Fd& root, FileMover::Existing existing);
   // Removes from the tree what the content lacks, or what was not asked for.
   Status remove_unchosen(const Fd& root, const std::filesystem::path& shown) const;
+
+  std::optional<Metadata> top_;  // in place of the archive's
 
  private:
   Status lock(Staging& staging);

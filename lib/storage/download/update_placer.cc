@@ -4,12 +4,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/hex_id.h"
 #include "crypto/digest.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
+#include "storage/download/replaced_target.h"
 #include "storage/files/placeholders.h"
 #include "storage/update/update.h"
 
@@ -70,6 +70,11 @@ class UpdatePlacer final : public Placer {
     {
       P2P_ASSIGN(const Staging::FilesLock frozen, staging.freeze());
       if (job_.restores()) P2P_TRY(finish_staged(*plan_, staged));
+      // Otherwise the staged file gets the permissions of the plan when it is moved.
+      if (job_.restores() && job_.restore_job.restore == Restore::kAll && !job_.is_folder() &&
+          plan_->change_of(0) == Change::kReplace)
+        P2P_TRY(keep_as_closed({staged.root(), staged.path_of(0)},
+                               {parent_.get(), job_.target_name()}, Restore::kAll, job_.target));
     }
     return staging.note_sync(sync_staged(*plan_, staged));
   }
@@ -216,11 +221,12 @@ PlacerResult update_placer(StoreJob& job) {
   // `deploy` and `follow` rely on the name of a release's folder.
   std::error_code ignored;
   const fs::path real = fs::canonical(job.target, ignored);
-  if (const auto release = id_of_hex<ContentId>(real.filename().string());
-      release && release != job.content && real.parent_path().filename() == "releases")
+  const std::optional<ContentId> release = release_at(real);
+  if (release && release != job.content)
     return exists_error(job.target.string(),
                         " is a release of another content, managed by `p2p deploy` or `p2p "
                         "follow`; use those to install the new version");
+  if (release) job.install_as_release(real);
   P2P_ASSIGN(auto plan, UpdatePlan::make(job.manifest, job.target, job.options));
   if (!plan->root()) return target_appeared(job.target);
   return {std::make_unique<UpdatePlacer>(job, std::move(plan))};

@@ -39,6 +39,7 @@ class VolumePlacer final : public TreePlacer {
     P2P_ASSIGN(const bool was_filling, staging.partial().was_filling(job_.content));
     if (was_filling) P2P_TRY(take_back(staging));
     P2P_TRY(check_target());
+    P2P_TRY(limit_top(parent_));
     return close_volume();
   }
 

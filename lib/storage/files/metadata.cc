@@ -154,6 +154,8 @@ Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job, const
 Status restore_metadata(int fd, const struct stat& status, const Metadata& archived,
                         RestoreJob& job, const fs::path& shown) {
   const bool is_folder = S_ISDIR(status.st_mode);
+  if (job.private_owner && (plain_mode(archived) & S_IROTH) == 0)
+    P2P_TRY(give_to_private_owner(fd, status, job, shown));
   P2P_ASSIGN(const Metadata found, read_metadata(fd, status, shown));
   if (metadata_difference(archived, found, is_folder, job.restore, job.file_system).empty())
     return {};
@@ -213,14 +215,16 @@ Result<Inheritance> inheritance_of(int folder, const fs::path& shown) {
 }
 
 mode_t finished_mode(const Entry& entry, mode_t found) {
-  const mode_t mode = found & 0666;
+  const mode_t mode = found & (entry.is_private ? 0600 : 0666);
   return entry.kind == Entry::Kind::kExecutable ? mode | (mode & 0444) >> 2 : mode;
 }
 
 Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job, const fs::path& shown) {
   const mode_t found = file.status.st_mode & 07777, wanted = finished_mode(entry, found);
+  if (entry.is_private) P2P_TRY(give_to_private_owner(file.fd.get(), file.status, job, shown));
   if (found == wanted || fchmod(file.fd.get(), wanted) == 0) return {};
-  if (!is_refused_by_file_system(errno)) return system_error("set the mode of", shown, errno);
+  if (!is_refused_by_file_system(errno) || (entry.is_private && (found & S_IROTH) != 0))
+    return system_error("set the mode of", shown, errno);
   job.file_system.lacks_modes |= (wanted & ~found) != 0;
   return {};
 }
@@ -254,6 +258,20 @@ Status copy_permissions(const Metadata& model, const Entry& entry, const Opened&
   // Some file systems, such as FAT, have one mode for all files.
   return is_refused_by_file_system(errno) ? Status()
                                           : system_error("set the mode of", shown, errno);
+}
+
+std::optional<uid_t> private_owner_in(const fs::path& deployment, Restore restore) {
+  struct stat status {};
+  if (geteuid() != 0 || restore == Restore::kAll) return std::nullopt;
+  if (stat((deployment / ".").c_str(), &status) != 0 || status.st_uid == 0) return std::nullopt;
+  return status.st_uid;
+}
+
+Status give_to_private_owner(int fd, const struct stat& status, const RestoreJob& job,
+                             const fs::path& shown) {
+  if (!job.private_owner || status.st_uid != 0) return {};
+  if (fchown(fd, *job.private_owner, static_cast<gid_t>(-1)) == 0) return {};
+  return system_error("set the owner of", shown, errno);
 }
 
 void remove_acls(int folder) {

@@ -46,6 +46,8 @@ struct RestoreJob {
   FileSystem file_system = {};
   bool lacks_acls = false, lacks_ownership = false;
   ProjectGroups project_groups = {};
+  bool ignores_private_top = false;
+  std::optional<uid_t> private_owner = std::nullopt;  // gets the private entries that root has
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
@@ -66,9 +68,10 @@ Result<Inheritance> inheritance_of(int folder, const std::filesystem::path& show
 // The permissions of staged files that have no archived metadata. The kernel gives such a file the
 // group and the ACL of the partial folder, and not those of the folder that it is moved to.
 
-// An executable gets an execute bit for each read bit.
+// An executable gets an execute bit for each read bit. Only its owner may use a private file.
 mode_t finished_mode(const Entry& entry, mode_t found);
-// Sets that mode. If the file system refuses, it only notes a missing execute bit in `job`.
+// Sets that mode. If the file system refuses, it only notes a missing execute bit in `job`, unless
+// other users could then read a private file.
 Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job,
                    const std::filesystem::path& shown);
 
@@ -79,6 +82,12 @@ std::optional<Metadata> metadata_of_new_file(int folder);
 // user may, and never more access. Setuid bits and capabilities do not pass to new bytes.
 Status copy_permissions(const Metadata& model, const Entry& entry, const Opened& file,
                         const std::filesystem::path& shown);
+
+// For RestoreJob::private_owner in a release of this deployment. Only root has one.
+std::optional<uid_t> private_owner_in(const std::filesystem::path& deployment, Restore restore);
+// Gives a private file or folder to that owner.
+Status give_to_private_owner(int fd, const struct stat& status, const RestoreJob& job,
+                             const std::filesystem::path& shown);
 
 // An ACL that a new folder has inherited would open the private files of an archive.
 void remove_acls(int folder);

@@ -82,7 +82,7 @@ SyncSituation UrlCopy::situation() const {
   };
   SyncSituation now{.has_missing = !objects_.missing.empty(),
                     .has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
-                    .has_max_delete = placement_.max_deletes != UINT64_MAX};
+                    .allows_empty = placement_.allows_empty};
 
   std::error_code ignored;
   if (needs_all_)
@@ -96,11 +96,6 @@ SyncSituation UrlCopy::situation() const {
   now.would_delete_files = !now.has_data && deletable_ && std::ranges::any_of(*deletable_, is_file);
   now.has_deleted = now.has_missing && deleted() > 0;
   return now;
-}
-
-bool UrlCopy::may_empty_copy() const {
-  const SyncSituation now = situation();
-  return may_delete() && !now.has_data && (now.would_delete_files || needs_all_);
 }
 
 Error missing_object_error(const std::string& path) {
@@ -120,11 +115,10 @@ Status UrlCopy::check_verdict() const {
                            ", and --overwrite could delete its only copy; --update keeps it");
     case SyncVerdict::kRefuseEmpty:
       return usage_error(Cause::kNotFound, kNoObjects,
-                         "; only --update --delete with --max-delete empties a copy");
+                         "; only --update --delete --allow-empty empties a copy");
     case SyncVerdict::kRefuseEmptyUpdate:
-      return usage_error(Cause::kNotFound, kNoObjects, "; an update empties ", target_.string(),
-                         " only if --max-delete allows it, as with --max-delete ",
-                         deletable_->size());
+      return usage_error(Cause::kNotFound, kNoObjects, "; nothing was changed. To empty ",
+                         target_.string(), ", pass --allow-empty");
   }
 
   for (const std::string& path : objects_.missing)

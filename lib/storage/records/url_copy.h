@@ -49,9 +49,6 @@ class UrlCopy {
 
   // False if compare() has suspended --delete.
   bool may_delete() const { return verdict_ == SyncVerdict::kCommit; }
-  // Whether compare() has found no data, and only --max-delete can still keep a copy's files.
-  // Blocks.
-  bool may_empty_copy() const;
   // For a target that is passed on as the whole source. Before compare().
   void require_all() { needs_all_ = true; }
 

@@ -8,7 +8,9 @@
 #include <set>
 #include <unordered_map>
 
+#include "base/transformed.h"
 #include "content/hash_chunks.h"
+#include "content/private_entries.h"
 #include "content/repeats.h"
 #include "content/verified_chunks.h"
 #include "content/zeros.h"
@@ -374,7 +376,7 @@ class FileSharer {
   const Layout layout_ = job_.manifest->layout();
   const std::uint64_t chunk_bytes_ = layout_.chunk_bytes;
   const std::vector<std::uint64_t> starts_ = entry_offsets(*job_.manifest);
-  const std::vector<bool> is_private_ = private_entries(*job_.manifest);
+  const std::vector<bool> is_private_ = private_in_store(*job_.manifest);
   std::vector<Match> matches_ = std::vector<Match>(entries_.size());
   std::map<const FileSource*, OpenSource> opened_;
   std::uint64_t missed_bytes_ = 0;  // read from wrong candidates; about the content's size at most
@@ -455,6 +457,11 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   }
   if (std::ranges::count(*index, Digest(), &IndexedFile::key) > 0) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
+}
+
+std::vector<bool> private_in_store(const Manifest& manifest) {
+  return manifest.archive ? private_entries(manifest)
+                          : transformed(manifest.entries, &Entry::is_private);
 }
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files) {

@@ -59,7 +59,11 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
 // The index of a store's entry, without keys. It leaves out the files without evidence.
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files);
 
-// Files in a store are read-only, and only its owner can read the private files of an archive.
+// For each entry. A marked folder does not count: the store closes the content's own folder, and
+// the files in it can still be linked into a copy.
+std::vector<bool> private_in_store(const Manifest& manifest);
+
+// Files in a store are read-only, and only its owner can read the private ones.
 inline mode_t stored_mode(const Entry& entry, bool is_private) {
   return (entry.kind == Entry::Kind::kExecutable ? 0555 : 0444) & (is_private ? 0700 : 0777);
 }

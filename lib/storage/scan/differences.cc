@@ -1,7 +1,9 @@
 #include "storage/scan/differences.h"
 
+#include <algorithm>
 #include <array>
 #include <map>
+#include <set>
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
@@ -36,6 +38,7 @@ class Comparison {
     for (; have < found_.entries.size(); ++have)
       add_unpaired("not in the content: ", found_.entries[have]);
     if (has_metadata()) compare_folders();
+    compare_private_folders();
     return std::move(lines_);
   }
 
@@ -67,6 +70,7 @@ class Comparison {
     if (want.size_bytes != have.size_bytes)
       return add(want.path,
                  absl::StrCat("has ", have.size_bytes, " bytes, should have ", want.size_bytes));
+    if (want.is_private && !have.is_private) add(want.path, kNotPrivate);
     if (!has_metadata() || is_lost_and_found(want)) return;
     compare_metadata(want.path, expected_.archive->entries[want_index],
                      found_.archive->entries[have_index], want.kind == Entry::Kind::kEmptyFolder);
@@ -102,6 +106,20 @@ class Comparison {
       if (const auto have = found.find(paths[i]); have != found.end())
         compare_metadata(paths[i], expected_.archive->folders[i], *have->second, true);
   }
+
+  void compare_private_folders() {
+    if (expected_.private_folders.empty()) return;
+    std::set<std::string_view> open;
+    const std::vector<std::string_view> found_paths = parent_folders(found_, true);
+    for (std::size_t i = 0; i < found_paths.size(); ++i)
+      if (!std::ranges::binary_search(found_.private_folders, i)) open.insert(found_paths[i]);
+
+    const std::vector<std::string_view> paths = parent_folders(expected_);
+    for (const std::uint32_t folder : expected_.private_folders)
+      if (open.contains(paths[folder])) add(paths[folder], kNotPrivate);
+  }
+
+  static constexpr char kNotPrivate[] = "is readable by other users, should be private";
 
   const Manifest& expected_;
   const Manifest& found_;

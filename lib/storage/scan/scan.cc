@@ -6,11 +6,11 @@
 #include <tuple>
 
 #include "absl/strings/str_cat.h"
-#include "base/units.h"
 #include "content/file_cuts.h"
 #include "content/hash_chunks.h"
 #include "content/name_pattern.h"
 #include "content/part.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "os/state_file.h"
 #include "storage/files/folders.h"
@@ -107,14 +107,30 @@ void compare_archives(const Manifest& before, const Manifest& after, ChangedPath
       changed.folders.emplace(folders[i]);
 }
 
-// An archive has the same chunks, so trying it needs no hashing.
-void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions& options,
-                          Manifest& manifest, std::vector<std::string>& notes) {
-  const auto is_expected = [&] {
-    return validate_manifest(manifest) &&
-           content_id_of(encode_manifest(manifest)) == options.expected;
+// Tries it with these excludes, and without any.
+bool has_id(Manifest& manifest, const std::vector<std::string>& excludes, const ContentId& id) {
+  const auto matches = [&](const std::vector<std::string>& patterns) {
+    manifest.excludes = patterns;
+    return validate_manifest(manifest) && content_id_of(encode_manifest(manifest)) == id;
   };
-  if (!options.expected || manifest.archive || is_expected()) return;
+  return (!excludes.empty() && matches(excludes)) || matches({});
+}
+
+// Marks, excludes and metadata do not change the chunks, so trying them needs no hashing. The walk
+// has set all marks and excludes. A release and its source differ in the mark of their top.
+void adapt_to_expected(const std::vector<fs::path>& paths, const ScanOptions& options,
+                       Manifest& manifest, std::vector<std::string>& notes) {
+  const auto is_expected = [&, excludes = manifest.excludes] {
+    return has_id(manifest, excludes, *options.expected);
+  };
+  if (is_expected() || manifest.archive) return;
+
+  const bool has_marks_below_top = !marked_below_top(manifest).empty();
+  set_private_top(manifest, !has_private_top(manifest));
+  if (manifest.root == Manifest::Root::kFolder && is_expected()) return;
+  remove_private_marks(manifest);
+  if (has_marks_below_top && is_expected()) return;
+
   auto walked = walk_as_archive(paths, options);
   if (!walked || walked->manifest.entries != manifest.entries) return;
   manifest.archive = std::move(walked->manifest.archive);
@@ -122,19 +138,6 @@ void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions&
     notes = std::move(walked->notes);
   else
     manifest.archive.reset();
-}
-
-void suggest_file_cuts(const ScanOptions& options, const Looks& looks, const Layout& layout,
-                       std::uint64_t hashed_bytes, Walked& walked) {
-  if (!options.known || options.rehashes || layout.cuts) return;
-
-  std::uint64_t changed = layout.total_bytes;
-  for (const MovedRange& range : unchanged_files(*options.known, looks)) changed -= range.bytes;
-  if (hashed_bytes > changed + kNotableRereadBytes)
-    walked.notes.push_back(absl::StrCat(
-        "read ", format_bytes(hashed_bytes - changed),
-        " of unchanged files again, because their chunks have moved; to avoid that, pass "
-        "--chunking files"));
 }
 
 }  // namespace
@@ -218,7 +221,12 @@ Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
 }
 
 Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& options) {
-  P2P_ASSIGN(Walked walked, walk_paths(paths, options.walk()));
+  WalkOptions how = options.walk();
+  if (options.expected) {
+    how.tree.private_entries = PrivateEntries::kKeep;
+    how.tree.records_excludes = true;
+  }
+  P2P_ASSIGN(Walked walked, walk_paths(paths, how));
   const std::int64_t walked_ns = file_clock_ns();
   P2P_TRY(prepare_for_hashing(
       walked.manifest, paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
@@ -259,8 +267,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
                                 options.on_refused);
   P2P_TRY(hashed);
 
-  add_expected_archive(paths, options, *manifest, walked.notes);
-  suggest_file_cuts(options, looks, layout, bytes_of_chunks(layout, unknown), walked);
+  if (options.expected) adapt_to_expected(paths, options, *manifest, walked.notes);
   files->expect(looks.files);  // now there are hashes to check it by
   std::vector<FileStamp> suspects;
   if (options.known && options.rehashes)

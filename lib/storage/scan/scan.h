@@ -15,9 +15,6 @@
 
 namespace p2p {
 
-// A scan that has read this much of unchanged files again suggests cuts at file borders.
-inline constexpr std::uint64_t kNotableRereadBytes = std::uint64_t{1} << 30;
-
 struct ScanOptions {
   std::optional<std::uint32_t> chunk_bytes;  // pick_chunk_bytes otherwise
   HashJob job = {};
@@ -28,7 +25,8 @@ struct ScanOptions {
   std::function<std::int64_t()> wall_clock_ns = nullptr;
   TreeOptions tree = {};
   OnRefused on_refused = nullptr;
-  // The result is an archive, whatever `tree` says, if that gives it this id.
+  // Whatever `tree` says, the result has those of the path's metadata, private marks and excludes
+  // that give it this id.
   std::optional<ContentId> expected = std::nullopt;
   // Hashes all files in spite of `known`, and reports in `suspects` those that contradict it.
   bool rehashes = false;

@@ -11,6 +11,7 @@
 #include <map>
 #include <numeric>
 #include <optional>
+#include <set>
 #include <span>
 #include <unordered_map>
 #include <utility>
@@ -22,6 +23,7 @@
 #include "base/counted.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
+#include "content/private_entries.h"
 #include "content/unmatched_patterns.h"
 #include "os/on_threads.h"
 #include "os/resources.h"
@@ -97,7 +99,7 @@ constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
      "targets instead"},
     {"private file or folder", "private files or folders",
      "$0 will be readable by other users in a copy, and through an agent's --http: $1; pass "
-     "--archive to keep modes, or --exclude to skip files"},
+     "--private keep for a new link that keeps them private"},
     {"file", "files", "$0 will lose the setuid or setgid bit: $1; pass --archive to keep modes"},
 }};
 
@@ -260,6 +262,13 @@ class Walk {
     Manifest& manifest = walked.manifest;
     manifest.entries = std::move(entries_);
     if (options_.tree.archive) manifest.archive = archive_of(manifest);
+    if (options_.tree.records_excludes && manifest.root == Manifest::Root::kFolder)
+      manifest.excludes = options_.tree.excludes;
+    mark_private_folders(manifest);
+    if (options_.tree.private_entries == PrivateEntries::kRefuse) {
+      P2P_TRY(refuse_private_entries(manifest, walked.root));
+      set_private_top(manifest, false);
+    }
 
     std::size_t files = 0;
     for (std::size_t i = 0; i < stamps_.size(); ++i)
@@ -459,7 +468,9 @@ class Walk {
     const auto names = list_folder(folder, shown, kMaxEntries);
     if (!names) return refuse(names.error(), path);
     if (names->size() > kMaxEntries) return too_many_entries(shown);
-    if (name != kLostAndFound || !names->empty()) note_lost_mode(path, status, shown);
+    const bool is_of_volume = name == kLostAndFound && names->empty();
+    if (!is_of_volume) note_lost_mode(path, status, shown);
+    const bool is_private = !is_of_volume && is_marked(status);
     P2P_ASSIGN(Metadata metadata,
                read_metadata(options_.tree.archive ? folder.get() : -1, status, shown));
     const std::size_t found_before = found();
@@ -472,9 +483,11 @@ class Walk {
     ancestors_.pop_back();
 
     if (found() == found_before && !path.empty())
-      add_entry({Entry::Kind::kEmptyFolder, path, 0, ""}, status, std::move(metadata));
+      add_entry({Entry::Kind::kEmptyFolder, path, 0, "", is_private}, status, std::move(metadata));
     else if (options_.tree.archive)
       folders_[path] = std::move(metadata);
+    else if (is_private)
+      private_folders_.insert(path);
     return {};
   }
 
@@ -489,9 +502,10 @@ class Walk {
     const struct stat& status = file.status;
     note_lost_mode(file.path, status, file.shown);
     devices_.try_emplace(status.st_dev, file.shown);
-    add_entry({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
-               std::move(file.path), static_cast<std::uint64_t>(status.st_size), ""},
-              status, std::move(metadata));
+    add_entry(
+        {(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
+         std::move(file.path), static_cast<std::uint64_t>(status.st_size), "", is_marked(status)},
+        status, std::move(metadata));
     return {};
   }
 
@@ -510,14 +524,30 @@ class Walk {
     return {};
   }
 
+  static bool is_closed_to_others(const struct stat& status) {
+    const mode_t needed = S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH;
+    return (status.st_mode & needed) != needed;
+  }
+
+  bool is_marked(const struct stat& status) const {
+    const PrivateEntries rule = options_.tree.private_entries.value_or(PrivateEntries::kOpen);
+    return rule != PrivateEntries::kOpen && !options_.tree.archive && is_closed_to_others(status);
+  }
+
+  void mark_private_folders(Manifest& manifest) const {
+    if (private_folders_.empty()) return;
+    const std::vector<std::string_view> folders = parent_folders(manifest, true);
+    for (std::uint32_t i = 0; i < folders.size(); ++i)
+      if (private_folders_.contains(folders[i])) manifest.private_folders.push_back(i);
+  }
+
   void note_lost_mode(const std::string& path, const struct stat& status,
                       const std::string& shown) {
     if (options_.tree.archive) return;
-    const mode_t needed = S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH;
     const auto note = [&](WalkReport::Topic topic) {
       report_.note(topic, path.empty() ? shown : path);
     };
-    if ((status.st_mode & needed) != needed) note(WalkReport::kPrivate);
+    if (!options_.tree.private_entries && is_closed_to_others(status)) note(WalkReport::kPrivate);
     if (S_ISREG(status.st_mode) && (status.st_mode & (S_ISUID | S_ISGID)) != 0)
       note(WalkReport::kSetuid);
   }
@@ -572,7 +602,8 @@ class Walk {
   std::vector<std::string> vanished_, skipped_, temporary_;
   std::vector<FileId> ancestors_;
   std::map<dev_t, fs::path> devices_;
-  std::vector<FileStamp> stamps_;  // by entry
+  std::vector<FileStamp> stamps_;                       // by entry
+  std::set<std::string, std::less<>> private_folders_;  // that are no entries
   // These are only for an archive.
   std::vector<Metadata> metadata_;  // by entry
   std::unordered_map<std::string, Metadata> folders_;
@@ -621,6 +652,24 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 }
 
 }  // namespace
+
+Status refuse_private_entries(const Manifest& manifest, const std::string& shown) {
+  const std::vector<std::string_view> paths = marked_below_top(manifest);
+  if (paths.empty()) return {};
+
+  std::string found = " is private";
+  if (manifest.root == Manifest::Root::kFolder) {
+    found = absl::StrCat(
+        " has ", counted(paths.size(), "private file or folder", "private files or folders"), " (");
+    for (std::size_t i = 0; i < std::min(paths.size(), kMaxNoteExamples); ++i)
+      absl::StrAppend(&found, i == 0 ? "" : ", ", std::string(paths[i]));
+    found += paths.size() > kMaxNoteExamples ? ", ...)" : ")";
+  }
+  return usage_error(shown, found,
+                     ", which could lock a service out of its release; nothing was changed. Pass "
+                     "--private keep if only the owner of the deployment's folder may read such "
+                     "files, or seed or publish the path with --private open if all users may");
+}
 
 Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions& options) {
   std::vector<fs::path> real;

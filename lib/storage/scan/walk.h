@@ -54,9 +54,12 @@ struct Walked {
 // each with its own name in it. Sockets, FIFOs, devices, placeholders, unfinished fetches and an
 // unreadable lost+found in a folder are left out. What else cannot travel is refused, all of it at
 // once: kIo, kLimit. Each error names the paths. kUsage: two of the paths have one name, or all of
-// them together have none.
+// them together have none; or PrivateEntries::kRefuse.
 Result<Walked> walk_paths(const std::vector<std::filesystem::path>& paths,
                           const WalkOptions& options);
+
+// kUsage if anything but the top folder is marked private. `shown` names the content.
+Status refuse_private_entries(const Manifest& manifest, const std::string& shown);
 
 // How to open the files of such a walk.
 inline FileSet::Mode read_mode(const TreeOptions& tree) {

@@ -45,7 +45,35 @@ mode_t limit_for_foreign_group(mode_t source, const ExistingEntry& existing) {
   return source & (allowed | ~mode_t{S_IRWXG});
 }
 
+std::string access_acl_of(const Metadata& metadata) {
+  const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
+  return acl == metadata.xattrs.end() ? "" : acl->value;
+}
+
 }  // namespace
+
+bool gives_more_access(const Metadata& wanted, const Metadata& existing) {
+  if ((wanted.mode & ~existing.mode & (S_IRWXG | S_IRWXO)) != 0) return true;
+  if (wanted.gid == existing.gid && access_acl_of(wanted) == access_acl_of(existing)) return false;
+
+  // Other users are in the group class now, and could be sure only of what all users had.
+  const mode_t had = plain_mode(existing), for_all = had & had >> 3 & S_IRWXO;
+  return ((wanted.mode >> 3 | wanted.mode) & S_IRWXO & ~for_all) != 0;
+}
+
+Metadata without_gains(const Metadata& source, const Metadata& existing, Restore restore) {
+  // An unprivileged restore leaves the group and the ACL as they are.
+  Metadata restored = restorable(source, true, restore);
+  if (restore != Restore::kAll) {
+    restored.gid = existing.gid;
+    restored.xattrs = existing.xattrs;
+  }
+  if (!gives_more_access(restored, existing)) return source;
+
+  Metadata kept = for_kept_top(source, existing, restore).metadata;
+  kept.mode = restored.mode & (kept.mode | ~mode_t{S_IRWXG | S_IRWXO});
+  return kept;
+}
 
 Permissions permissions_for(const Metadata& source, const ExistingEntry& existing,
                             const PermissionRules& rules) {
@@ -53,6 +81,13 @@ Permissions permissions_for(const Metadata& source, const ExistingEntry& existin
     return for_kept_top(source, existing.metadata, rules.restore);
 
   Permissions result{source};
+  if (existing.kind == ExistingEntry::Kind::kTopFolder) {
+    result.metadata = without_gains(source, existing.metadata, rules.restore);
+    if (result.metadata != source) {
+      result.withheld = Withheld::kClosedTop;
+      return result;
+    }
+  }
   if (rules.restore != Restore::kUnprivileged) return result;
 
   // The entry keeps its group and its ACL. The source's group bits are meant for the source's group

@@ -29,6 +29,16 @@ struct Permissions {
   Withheld withheld = Withheld::kNothing;
 };
 
+// Whether `wanted` lets in somebody but the owner whom `existing` keeps out, by its mode, its group
+// or its ACL.
+bool gives_more_access(const Metadata& wanted, const Metadata& existing);
+// Whoever may read a file could run a copy of it, so an execute bit is no gain.
+inline std::uint32_t with_execute_for_readers(std::uint32_t mode) {
+  return mode | (mode & 0444) >> 2;
+}
+// An archive's metadata for the top of an existing target, which may only lose permissions.
+Metadata without_gains(const Metadata& source, const Metadata& existing, Restore restore);
+
 Permissions permissions_for(const Metadata& source, const ExistingEntry& existing,
                             const PermissionRules& rules);
 

@@ -175,8 +175,9 @@ class SurplusSearch {
     }
     bool is_emptied = true;
     for (const auto& [name, type] : names) {
-      Child child{name, type == DT_DIR,
-                  !excepted_.empty() && (type == DT_LNK || type == DT_UNKNOWN)};
+      Child child{
+          name, type == DT_DIR,
+          !(excepted_.empty() && excluded.empty()) && (type == DT_LNK || type == DT_UNKNOWN)};
       if (type == DT_UNKNOWN) {
         P2P_ASSIGN(const FileStatus status, stat_at(folder.get(), name, shown_ / prefix));
         child.is_folder = status && S_ISDIR(status->st_mode);
@@ -187,7 +188,7 @@ class SurplusSearch {
     return is_emptied;
   }
 
-  NamePatterns spared;
+  NamePatterns spared, excluded;
   bool has_spared = false;
   Surplus found;
   UnmatchedPatterns unmatched;
@@ -207,7 +208,8 @@ class SurplusSearch {
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
-    if (excepted_.match(path, leads_to_folder)) return false;
+    if (excepted_.match(path, leads_to_folder) || excluded.match(path, leads_to_folder))
+      return false;
     if (spared.match_itself(path, leads_to_folder)) {
       if (!std::exchange(has_spared, true))
         found.notes.push_back("not deleting " + (shown_ / path).string() +
@@ -308,11 +310,13 @@ void spare_extensions(Surplus& surplus, const Manifest& manifest,
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
                              const std::vector<std::string>& unmatched, const Fd& target,
                              const std::filesystem::path& shown,
-                             const std::vector<std::string>& spared) {
+                             const std::vector<std::string>& spared,
+                             const std::vector<std::string>& excluded) {
   P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
   P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
   SurplusSearch search(manifest, std::move(filter), std::move(excepted), unmatched, shown);
   P2P_ASSIGN(search.spared, NamePatterns::parse(spared));
+  P2P_ASSIGN(search.excluded, NamePatterns::parse(excluded));
   P2P_TRY(search.search(target, "", 0));
   for (const std::string& pattern : patterns.except)
     P2P_TRY(check_start(pattern, target, shown, manifest, search.found));

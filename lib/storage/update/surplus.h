@@ -26,11 +26,13 @@ struct Surplus {
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders
 // above them, the lost+found at the top, and the stores, state folders and unfinished fetches of
 // p2p. Follows no symlink. `unmatched`: the patterns of --except that may match nothing in the
-// source. `spared`: further patterns of paths that stay.
+// source. `spared`: further patterns of paths that stay, with a note. `excluded`: the same, without
+// one.
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
                              const std::vector<std::string>& unmatched, const Fd& target,
                              const std::filesystem::path& shown,
-                             const std::vector<std::string>& spared = {});
+                             const std::vector<std::string>& spared = {},
+                             const std::vector<std::string>& excluded = {});
 
 // Removes the paths that are not in `earlier`, which is sorted, and the folders above them.
 void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier);

@@ -13,7 +13,7 @@ struct SyncSituation {
   Target target = Target::kOther;
   bool has_missing = false;  // an object is listed, but not found
   bool has_data = true;      // the listing has more than folder markers
-  bool has_max_delete = false;
+  bool allows_empty = false;
   bool would_delete_files = false;  // by --delete, if the listing has no data
   bool has_deleted = false;         // an earlier attempt has needed the space
 };
@@ -24,16 +24,16 @@ enum class SyncVerdict {
   kRefuseIncomplete,
   kRefuseOverwrite,    // it could delete the only copy of a missing object
   kRefuseEmpty,        // of a whole target
-  kRefuseEmptyUpdate,  // --max-delete would allow it
+  kRefuseEmptyUpdate,  // --allow-empty would allow it
 };
 
 // A prefix with only folder markers may be a drained inbox or a failed upload, so it empties a copy
-// only with --max-delete. A missing object may have replaced others, as in a compaction, so nothing
-// is deleted or replaced whole while there is one.
+// only with --allow-empty. A missing object may have replaced others, as in a compaction, so
+// nothing is deleted or replaced whole while there is one.
 constexpr SyncVerdict sync_verdict_for(const SyncSituation& now) {
   using enum SyncVerdict;
   using Target = SyncSituation::Target;
-  if (!now.has_data && !now.has_max_delete) {
+  if (!now.has_data && !now.allows_empty) {
     if (now.target != Target::kOther) return kRefuseEmpty;
     if (now.would_delete_files) return kRefuseEmptyUpdate;
   }

@@ -38,6 +38,16 @@ bool has_size(const struct stat& status, const Entry& entry) {
   return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
 }
 
+bool is_shared_by_mode(const struct stat& status) {
+  return (status.st_mode & (S_IRWXG | S_IRWXO)) != 0;
+}
+
+// For a file without archived metadata.
+bool has_wrong_mode(const struct stat& status, const Entry& entry) {
+  return (entry.kind == Entry::Kind::kExecutable) != ((status.st_mode & S_IXUSR) != 0) ||
+         (entry.is_private && is_shared_by_mode(status));
+}
+
 bool links_to(int folder, const std::string& name, const std::string& target) {
   std::string text(target.size() + 1, '\0');
   const ssize_t length = readlinkat(folder, name.c_str(), text.data(), text.size());
@@ -152,8 +162,11 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
 
 Result<Surplus> UpdatePlan::search_surplus() const {
   if (!placement_.url_copy) {
-    P2P_ASSIGN(Surplus surplus, find_surplus(*manifest_, patterns_, patterns_.except, root_,
-                                             target_, placement_.spared));
+    const std::vector<std::string> none;
+    P2P_ASSIGN(
+        Surplus surplus,
+        find_surplus(*manifest_, patterns_, patterns_.except, root_, target_, placement_.spared,
+                     placement_.deletes_excluded ? none : manifest_->excludes));
     spare_extensions(surplus, *manifest_, placement_.spared_extensions);
     return surplus;
   }
@@ -180,8 +193,10 @@ Permissions UpdatePlan::permissions_of(std::size_t entry) const {
   if (!S_ISREG(status.st_mode)) return {archived};
 
   const Metadata metadata{status.st_mode & 07777, status.st_uid, status.st_gid};
-  return permissions_for(archived, {ExistingEntry::Kind::kFile, metadata, entries_[entry].has_acl},
-                         rules_);
+  Permissions permissions = permissions_for(
+      archived, {ExistingEntry::Kind::kFile, metadata, entries_[entry].has_acl}, rules_);
+  if (is_top_file()) permissions.metadata.mode &= with_execute_for_readers(metadata.mode) | 07700;
+  return permissions;
 }
 
 Metadata UpdatePlan::metadata_of(std::size_t entry) const { return permissions_of(entry).metadata; }
@@ -201,7 +216,7 @@ bool UpdatePlan::has_own_permissions() const {
 // Whether the archive's mode lets all users read a file that they could not read before.
 bool UpdatePlan::opens(std::size_t entry) const {
   const bool restores_mode = restores_ && !placement_.only_adds && part_.chosen[entry];
-  if (!restores_mode) return false;
+  if (!restores_mode || is_top_file()) return false;
   if (!S_ISREG(found(entry).st_mode) || !manifest_->entries[entry].is_file()) return false;
   return (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
 }
@@ -342,8 +357,7 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index,
                read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
     found.difference =
         metadata_difference(metadata_of(index), metadata, false, placement_.restore, file_system_);
-  } else if (entry.is_file() &&
-             (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
+  } else if (entry.is_file() && has_wrong_mode(found.status, entry)) {
     found.difference = "mode";
   }
   if (placement_.only_adds) found.difference.clear();
@@ -371,6 +385,9 @@ Status UpdatePlan::look_at_folders() {
     if (fd < 0 || fstat(fd, &status) != 0) return system_error("stat", target_ / shown, errno);
     has_own_folder_ |=
         status.st_gid != getegid() || (!restores_ && (status.st_mode & S_IXOTH) == 0);
+    const bool is_exempt = folder.path.empty() && placement_.is_release;
+    if (folder.is_private && !is_exempt && is_shared_by_mode(status))
+      folder_lines_.push_back({Change::kMetadata, shown, "mode"});
     if (placement_.only_adds) folders_.back().metadata = nullptr;
     if (folders_.back().metadata != nullptr)
       P2P_TRY(plan_metadata(folders_.back(), fd, status, shown));

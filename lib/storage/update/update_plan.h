@@ -136,6 +136,8 @@ class UpdatePlan {
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
   bool opens(std::size_t entry) const;
+  // A single file is the top of its target, and so gains no permissions.
+  bool is_top_file() const { return !name_.empty(); }
   void settle_links();
   Result<Surplus> search_surplus() const;
   Status check_obstacles() const;

@@ -37,10 +37,12 @@ class Copy:
         (self.root / "bin/p2p").symlink_to(host.binary["path"])
 
     @contextlib.contextmanager
-    def command(self, tree, cuts, *source_flags):
+    def command(self, tree, cuts, *source_flags, modes=None):
         """Yields the arguments that copy `tree`. `cp` chooses its own cuts."""
         remove(self.source)
         write_tree(self.source, tree)
+        for name, mode in (modes or {}).items():
+            (self.source / name).chmod(mode)
         if self.route == "cp":
             yield ["cp", self.source, "a:.", "--rsh", f"RECEIVERS={self.root} PATH={self.root}/bin:{os.defpath} {SHELL}", *source_flags]
             return

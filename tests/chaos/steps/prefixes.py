@@ -124,20 +124,24 @@ def fetch_live_prefix(world, host, via, copy, producers, damaged):
     remove(target)
 
 
-@step(0.5, host=HOSTS, via=VIA, limit=("none", "1", "2"))
-def sync_drained_prefix(world, host, via, limit):
-    """Only the folder marker is left, which empties the copy only if --max-delete allows it."""
-    require(can_fetch(host, via))
+@step(0.5, host=HOSTS, via=VIA, limit=("none", "1", "2"), allow=("no", "yes"))
+def sync_drained_prefix(world, host, via, limit, allow):
+    """Only the folder marker is left, which empties the copy only with --allow-empty, and within --max-delete."""
+    require(can_fetch(host, via) and (allow == "no" or host.version == "tested"))
     target = world.new_path(host.disk)
     with contextlib.closing(Bucket(world, {"a": 10, "b": 20})) as bucket:
         first, tree = bucket.fetch(host, via, target), bucket.tree()
         check(first.code == OK, LIVENESS, "the fetch of a prefix fails", first)
         for name, size in {"": 0, "a": None, "b": None}.items():
             bucket.put(name, size)
-        process = bucket.fetch(host, via, target, "--update", "--delete", *["--max-delete", limit] * (limit != "none"))
+        process = bucket.fetch(host, via, target, "--update", "--delete", *["--max-delete", limit] * (limit != "none"),
+                               *["--allow-empty"] * (allow == "yes"))
 
     world.model.required += 1
-    check(process.code == {"none": USAGE, "1": LIMIT, "2": OK}[limit], LIVENESS, "the sync of a drained prefix ignores --max-delete", process)
+    # The last release has no --allow-empty, and lets --max-delete empty a copy.
+    is_allowed = allow == "yes" or (host.version == "released" and limit != "none")
+    wanted = USAGE if not is_allowed else LIMIT if limit == "1" else OK
+    check(process.code == wanted, LIVENESS, "the sync of a drained prefix ignores its flags", process)
     check((read_tree(target) or {}) == ({} if process.code == OK else tree), BYTES, "the copy of a drained prefix has the wrong files", process)
     remove(target)
 

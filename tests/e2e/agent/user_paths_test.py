@@ -137,13 +137,12 @@ class Publishing(Paths):
         self.assertEqual(pinned(), namesake | newest)
         self.assertEqual(seed(self.build), [])
 
-    def test_seed_warns_of_the_private_files_that_http_serves(self):
+    def test_http_serves_a_copied_private_file_only_if_it_was_opened(self):
         self.start_cluster(key=True)
         self.start_blind_agent(DENIED)
         self.random_file("home/build/.env", 10).chmod(0o600)
-        for flags, status in (((), 200), (("--archive",), 403), (("--exclude", ".env"), 404)):
-            said = self.host.run("seed", self.build, *flags).error_text()
-            self.assertEqual(bool(re.search(r"--http: \.env; .*--archive.*--exclude", said)), status == 200, said)
+        for flags, status in (((), 403), (("--private", "open"), 200), (("--archive",), 403), (("--exclude", ".env"), 404)):
+            self.host.run("seed", self.build, *flags)
             [entry] = self.host.run("list", "--json").json_lines()
             self.assertEqual(http_get(self.host.http, f"/content/{entry['id']}/.env")[0], status)
             self.host.run("rm", entry["id"])

@@ -102,8 +102,10 @@ class Hooks(Applications):
         file.parent.chmod(0o710)
         self.addCleanup(os.umask, os.umask(0o022))
 
-        for mode, flags, umask, expected in ((0o640, ["--archive"], 0o022, ["710", "640"]), (0o755, [], 0o022, ["755", "755"]),
-                                             (0o644, [], 0o077, ["700", "600"]), (0o644, [], 0o002, ["775", "664"])):
+        opens = ["--private", "open"]
+        for mode, flags, umask, expected in ((0o640, ["--archive"], 0o022, ["710", "640"]), (0o755, opens, 0o022, ["755", "755"]),
+                                             (0o644, opens, 0o077, ["700", "600"]), (0o644, opens, 0o002, ["775", "664"]),
+                                             (0o640, [], 0o022, ["700", "600"])):
             os.umask(umask)
             file.chmod(mode)
             self.links[1] = self.seed(self.build(1), *flags)[1]

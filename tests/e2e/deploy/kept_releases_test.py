@@ -141,6 +141,7 @@ class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
         return first
 
     def order_first_again(self):
+        self.publisher.env["P2P_CHUNKING"] = "fixed"  # as the released binary has cut it
         self.serve_name(self.build(1))  # --rollback needs a seeder, and the released one has ended
 
 
@@ -226,6 +227,7 @@ class MissingFiles(Kept):
         self.assert_put_back(self.deploy("release", 1, *MIGRATE))
 
     def test_only_their_chunks_are_fetched(self):
+        self.publisher.env["P2P_CHUNKING"] = "fixed"  # so that the small files fill a chunk
         self.random_file(self.build(1) / "large", 4 * MIB)
         self.start_cluster()
         relay, self.links[1] = self.serve_link(self.build(1))

@@ -84,6 +84,32 @@ class Scripts(MockPrograms):
         self.deploy("release", identity[:12])
         self.assertEqual(self.current(), "1")
 
+    def test_private_files_need_a_flag(self):
+        self.program("programs/ssh-here", 'shift; umask 022; exec sh -c "$*"')  # a login does not inherit the script's umask
+        (folder := self.version(0)[0]).chmod(0o700)
+        self.deploy("release", folder)
+        (folder / "number").chmod(0o600)
+        self.assertIn("--private keep", self.deploy("release", folder, code=USAGE))
+        link = self.seed(folder)[1]
+        for flags in ((), ("--private", "open")):
+            self.assertIn("--private keep", self.deploy("release", link, *flags, code=FAILED))
+        self.assertEqual(len(self.there()), 1)
+
+        for release in (link, folder):
+            self.deploy("release", release, "--private", "keep")
+            self.assertEqual([(self.app / "current" / name).stat().st_mode & 0o777 for name in ("", "number")], [0o755, 0o600])
+        self.assertIn("rolled back", self.deploy("rollback", folder))
+        self.deploy("release", folder, "--private", "open")
+        self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o644)
+
+    def test_a_rollback_by_path_finds_a_release_with_fixed_chunks(self):
+        self.deploy("release", self.version(0)[1])
+        folder = self.version(1)[0]
+        self.deploy("release", self.seed(folder, "--chunking", "fixed")[1])
+        for outcome in ("rolled back", "unchanged"):
+            self.assertIn(outcome, self.deploy("rollback", folder))
+            self.assertEqual(self.current(), "0")
+
     def test_a_warning_is_shown_after_a_success(self):
         self.deploy("release", self.version(0)[1], "--shared", "uploads/")
         self.assertRegex(self.deploy("release", self.version(1)[1]), "web-1: .*warning: .*--shared uploads")
@@ -181,6 +207,13 @@ class Playbooks(MockPrograms):
                 said = self.play(playbook, "--check", code=HOST_FAILED, p2p_link="x", p2p_bad="x", p2p_name_link="x")
                 self.assertIn(UPGRADE_STEP, said)
                 self.assertNotIn("changed: ", said)
+
+    def test_private_files_need_p2p_private(self):
+        (self.version(0)[0] / "number").chmod(0o600)
+        link = self.seed(self.folder / "v0")[1]
+        self.assertIn("--private keep", self.play("release.yml", code=HOST_FAILED, p2p_link=link))
+        self.play("release.yml", p2p_link=link, p2p_private="keep")
+        self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o600)
 
     def test_the_version_check_passes_a_host_without_p2p(self):
         (self.playbooks / "check.yml").write_text(json.dumps([{

@@ -51,13 +51,13 @@ class Cuts(Folders):
         return Host(self, f"inspector{len(self.processes)}").run("inspect", *flags, "--json").json_lines()[0]
 
     def test_the_flag_changes_the_id_of_a_folder_only(self):
-        (settings := self.folder / "p2p.toml").write_text('[inspect]\nchunking = "files"\n')
-        self.assertEqual(self.inspect(self.source), self.inspect(self.source, "--chunking", "fixed"))
-        cut = self.inspect(self.source, "--config", settings)
+        (settings := self.folder / "p2p.toml").write_text('[inspect]\nchunking = "fixed"\n')
+        self.assertEqual(self.inspect(self.source), self.inspect(self.source, "--chunking", "files"))
+        cut = self.inspect(self.source)
         self.assertEqual(cut["chunking"], "files")
         self.assertEqual(self.inspect(self.serve_link(self.source)[1])["content"], cut["content"])
-        self.assertNotEqual(self.inspect(self.source)["content"], cut["content"])
-        self.assertEqual(self.inspect(self.large), self.inspect(self.large, "--chunking", "files"))
+        self.assertNotEqual(self.inspect(self.source, "--config", settings)["content"], cut["content"])
+        self.assertEqual(self.inspect(self.large), self.inspect(self.large, "--chunking", "fixed"))
         self.assert_refused(self.start("seed", self.source, "--chunking", "file"), (USAGE, "fixed or files"))
 
     def test_verify_and_a_second_seeder_find_the_cuts_of_a_link_without_a_peer(self):
@@ -97,16 +97,6 @@ class Cuts(Folders):
         self.assertLess(relay.sent, MIB)
         self.assert_files(self.source, self.got)
 
-    def test_a_seed_that_has_read_much_again_suggests_the_flag(self):
-        os.truncate(self.large, 1100 * MIB)
-        time.sleep(SETTLE_SECONDS)
-        for chunking, suggests in (("fixed", False), ("fixed", True), ("files", False), ("files", False)):
-            splice(self.config, 0, 0, 1)
-            self.cut(chunking)
-            self.serve_link(self.source)
-            self.seeder.stop()
-            self.assertEqual("--chunking files" in self.seeder.error_text(), suggests)
-
 
 class Names(Hosts, Copies):
     NAMES = [os.fsdecode(each) for each in (b"caf\xe9", b"caf\xe8", b"Icon\r", b"\x1b[2J\nforged/\xff", b"C:", b"\xe2\x80\xaetxt")]
@@ -132,9 +122,9 @@ class Names(Hosts, Copies):
         self.assert_harmless(self.run_p2p("cp", "model", "a:", "--update", "--delete", "-v", "--rsh", self.rsh))
         self.assert_same(self.source, self.hosts / "a/model")
 
-    def test_seed_needs_the_flag(self):
-        self.assert_refused(self.start("seed", self.source), (FAILED, "--chunking files"))
-        link = self.publisher.start_agent().run("seed", self.source, "--chunking", "files").first_line()
+    def test_seed_refuses_them_only_with_fixed_chunks(self):
+        self.assert_refused(self.start("seed", self.source, "--chunking", "fixed"), (FAILED, "--chunking files"))
+        link = self.publisher.start_agent().run("seed", self.source).first_line()
         host, got = Host(self, "host").start_agent(), self.folder / "got"
         host.run("fetch", link, "-o", got, "--only", self.NAMES[0])
         host.run("verify", link, got)
@@ -304,6 +294,10 @@ class ResumeTheOnlyCopy(ResumeThroughAnAgent):
 
 
 class BesideLastRelease(WithLastRelease, Copies):
+    def setUp(self):
+        super().setUp()
+        (self.source / "sub/token").chmod(0o644)  # the last release refuses a link with a private file
+
     def test_an_unfinished_cp_is_resumed_after_a_change(self):
         self.random_file("model/weights", 8 * MIB)
         for version, host, flags in ((OLD, "a", []), (OLD, "b", ["--update"]), (NEW, "c", [])):

@@ -49,12 +49,12 @@ class Choice(Hosts):
         for name in (*good, *map(os.fsdecode, bad)):
             self.random_file(f"tree/{name}", 1)
         for host in (self.publisher, Host(self, "host").start_agent()):
-            refused = host.start("seed", "tree")
+            refused = host.start("seed", "tree", "--chunking", "fixed")
             self.assertEqual(refused.wait(), FAILED)
             self.assertNotIn("\x1b", refused.error_text())
             flags = [line.split("skip it with ")[1] for line in refused.err[:-1] if "skip it with " in line]
             self.assertEqual(len(flags), len(bad), refused.error_text())
-        pasted = subprocess.run(["sh", "-c", '"$0" seed tree ' + " ".join(flags), BINARY], env={**self.env, **host.env},
+        pasted = subprocess.run(["sh", "-c", '"$0" seed tree --chunking fixed ' + " ".join(flags), BINARY], env={**self.env, **host.env},
                                 cwd=self.folder, capture_output=True, text=True)
         self.assertEqual(pasted.returncode, OK, pasted.stderr)
         self.assertEqual(set(listed(host.run("inspect", pasted.stdout.strip(), "--files", "--json"))), good)
@@ -107,7 +107,10 @@ class ThroughAgent(Hosts):
         publish = ("publish", "app", "app", "--key", "publisher.key")
         self.assert_refused(self.publisher.start(*publish, "--exclude", "*"), (USAGE, "everything in app is excluded"))
         published = self.publisher.run(*publish, "--json", *self.FLAGS).json_lines()[0]
-        self.assertEqual(published["content"], self.content)
+        top = (self.folder / "app").stat()
+        shutil.rmtree(self.index.parent)  # a release records no excludes
+        os.utime(self.folder / "app", ns=(0, top.st_mtime_ns))
+        self.assertEqual(published["content"], self.publisher.run("inspect", "app", "--json", "--archive", "-L").json_lines()[0]["content"])
         self.blob.unlink()
         self.assert_served(published["link"], Host(self, "other"))
 

@@ -153,6 +153,8 @@ class Links(Hosts):
         self.assert_files(self.source, first)
 
     def test_an_entry_is_repaired_when_a_download_cannot_reuse_its_file(self):
+        self.publisher.env["P2P_CHUNKING"] = "fixed"
+        self.link = self.serve_link(self.source)[1]
         first, second, link = self.two_versions("a.bin")  # this moves the chunks of b.bin, so they are hashed
         corrupt(self, first / "b.bin", 2 * CHUNK + 9)  # not in a chunk by which the file is recognised
         self.host.run("fetch", link, "--store-only")

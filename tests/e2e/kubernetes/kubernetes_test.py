@@ -804,6 +804,14 @@ class Volumes(Rendering):
         self.assertEqual([name for name in os.listdir(self.claims) if not name.startswith(".")] + os.listdir(self.claims / ".pins"), [])
         self.assertIn("\np2p_agent_contents_pinned 0\n", get(self.ports[7948], "/metrics")[1])
 
+    def test_pods_can_read_the_private_files_of_a_model(self):
+        weights = self.random_file("llama/weights", 100_000)
+        for path, mode in ((weights, 0o600), (self.random_file("llama/keys/id", 10).parent, 0o700), (weights.parent, 0o700)):
+            path.chmod(mode)
+        self.await_file(self.start_model(self.seed(weights.parent)[1]), weights)
+        self.assertEqual([(self.claims / "llama" / name).stat().st_mode & 0o7 for name in ("", "keys", "keys/id", "weights")], [5, 5, 4, 4])
+        self.assertEqual((self.claims / "llama/weights").stat().st_nlink, 2)
+
     def test_a_refused_token_shows_in_a_metric_until_the_secret_is_rotated(self):
         class Guarded(OriginHandler):
             def do_GET(self):

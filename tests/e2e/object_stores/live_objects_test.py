@@ -729,29 +729,31 @@ class Missing(Live):
         self.assert_has(host.got, self.files)
 
     @cases(ALONE, AGENT, ONLY_COPY)
-    def test_max_delete_lets_a_lone_marker_empty_the_copy(self, agent, flags):
+    def test_only_allow_empty_lets_a_lone_marker_empty_the_copy(self, agent, flags):
         self.sync(host := self.host(agent), "--update", *flags)
         count, update = len(list(host.got.rglob("*"))), ("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags)
         self.s3.files.clear()
-        self.assert_refused(host.start(*update, "--max-delete", count), (USAGE, "no objects"))
+        self.assert_refused(host.start(*update, "--allow-empty"), (USAGE, "no objects"))
 
         self.s3.files["data/"] = b""
-        self.assert_refused(host.start(*update), (USAGE, f"--max-delete {count}"))
-        self.assert_refused(host.start(*update, "--max-delete", count - 1), (LIMIT, "--max-delete is"))
-        self.assertEqual(host.run(*update, "--max-delete", count, "--dry-run", "--json").json_lines()[-1]["updated"]["deleted"], count)
+        for limit in ((), ("--max-delete", count)):
+            self.assert_refused(host.start(*update, *limit), (USAGE, "pass --allow-empty"))
+        self.assert_refused(host.start(*update, "--allow-empty", "--max-delete", count - 1), (LIMIT, "--max-delete is"))
+        self.assertEqual(host.run(*update, "--allow-empty", "--dry-run", "--json").json_lines()[-1]["updated"]["deleted"], count)
         self.assert_has(host.got, self.files)
 
-        for warnings in (1, 0):
-            self.assertEqual(host.run(*update, "--max-delete", count).error_text().count("--delete empties the copy"), warnings)
+        for flag in (("--allow-empty",), ()):
+            host.run(*update, *flag)
             self.assertEqual(list(host.got.iterdir()), [])
 
-    def test_max_delete_also_lets_cp_empty_the_copy(self):
+    def test_allow_empty_also_lets_cp_empty_the_copy(self):
         self.sync(host := self.host())
         self.s3.files = {"data/": b""}
-        copy = ("cp", PREFIX, f"a:{host.got}", "-T", "--rsh", f"XDG_CACHE_HOME={self.folder} sh -s", "--update", "--delete", "--max-delete")
-        self.assertEqual(host.start(*copy, 1).wait(), LIMIT)
+        copy = ("cp", PREFIX, f"a:{host.got}", "-T", "--rsh", f"XDG_CACHE_HOME={self.folder} sh -s", "--update", "--delete")
+        self.assert_refused(host.start(*copy, "--max-delete", 100), (USAGE, "--allow-empty"))
+        self.assertEqual(host.start(*copy, "--allow-empty", "--max-delete", 1).wait(), LIMIT)
         self.assert_has(host.got, self.files)
-        self.assertIn("--delete empties the copy", host.run(*copy, 100).error_text())
+        host.run(*copy, "--allow-empty")
         self.assertEqual(list(host.got.iterdir()), [])
 
     @cases(ALONE, AGENT, ONLY_COPY)

@@ -5,13 +5,11 @@ import unittest
 from tests.e2e.replicas.withdrawal_test import Releases
 from tests.kit.ports import free_port
 
-CUTS = ("--chunking", "files")
-
 
 class Grants(Releases):
     def test_a_pod_fetches_a_replica_by_a_grant(self):
         holder, pod, port = self.holder(), self.host(), free_port()
-        self.ci_run("seed", self.source, *CUTS, "--copies", 1)
+        self.ci_run("seed", self.source, "--copies", 1)
         self.plain_agent("--grants", f"127.0.0.1:{port}")
         del pod.env["P2P_NO_AGENT"]
         pod.env["P2P_AGENT"] = f"tcp://127.0.0.1:{port}"

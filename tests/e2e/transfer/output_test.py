@@ -111,7 +111,7 @@ class Sources(EndToEnd):
 
     def test_names_steer_no_terminal(self):
         self.random_file("tree/a\x1b]0;title\x07\x1b[31m", 1)
-        result = self.run_p2p("seed", self.folder / "tree")
+        result = self.run_p2p("seed", self.folder / "tree", "--chunking", "fixed")
         self.assertNotEqual(result.wait(), OK)
         self.assertNotIn("\x1b", result.error_text())
         self.assertIn("\\u001b]0;title\\u0007", result.error_text())

@@ -30,7 +30,7 @@ class Part(EndToEnd):
         return self.ask("fetch", link, "-o", self.out, *PARTS, *arguments)
 
     def test_only_what_matches_is_fetched_and_more_is_added(self):
-        _, link = self.seed(self.model)
+        _, link = self.seed(self.model, "--chunking", "fixed")
         code, _, said = self.fetch_part(link, "--only", "weights-[12]", "--only", "*.json")
         self.assertEqual(code, OK, said)
         self.assertIn("fetching 3 of 6 files, 587 KiB:", said)

@@ -60,6 +60,7 @@ class ExitCodes(EndToEnd):
         self.check([(REFUSED, *self.command(name, wrong)) for name in ("fetch", "inspect", "verify")])
 
     def test_what_cannot_be_seeded_is_no_malformed_link(self):
+        self.env["P2P_CHUNKING"] = "fixed"  # the other cuts allow any name
         (self.folder / "latin").mkdir()
         pathlib.Path(os.fsdecode(bytes(self.folder) + b"/latin/caf\xe9")).write_text("x")
         deep = self.folder / "deep" / "/".join(["d"] * 110)
@@ -70,7 +71,7 @@ class ExitCodes(EndToEnd):
             self.check(rows, env)
         _, link = self.seed(self.source)
         self.check([(FAILED, "inspect", "latin"), (LIMIT, "inspect", "deep"), (FAILED, "inspect", "missing"),
-                    (FAILED, "verify", link, "latin"), (LIMIT, "verify", link, "deep"), (FAILED, "verify", link, "missing")])
+                    (CORRUPT, "verify", link, "latin"), (LIMIT, "verify", link, "deep"), (FAILED, "verify", link, "missing")])
 
     def test_what_is_there_already(self):
         _, link = self.seed(self.source)

@@ -29,6 +29,7 @@ class Archive(Hosts):
 
     def setUp(self):
         super().setUp()
+        self.env["P2P_CHUNKING"] = "fixed"  # as in the stored contents, whose ids the tests compute again
         self.host = Host(self, "host")
         self.got, self.at, self.sources = self.folder / "got", self.folder / "mounted", self.folder / "sources"
         self.sources.mkdir()

@@ -39,7 +39,7 @@ from tools.lab.cluster.testbed import executable, positive, run_lab
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_by_bound": "median/bound", "seeder_copies": "seeder",
            "received_copies": "received", "bytes_by_plain": "bytes/plain", "cpu_s_per_gib": "CPU s/GiB",
            "switches_per_chunk": "switches/chunk", "cpu_idle": "CPU idle"}
-FILE_CUTS = ("--chunking", "files")
+FILE_CUTS, FIXED_CUTS = ("--chunking", "files"), ("--chunking", "fixed")
 
 
 def trials(load: Load, options: argparse.Namespace) -> dict[str, Trial]:
@@ -48,7 +48,7 @@ def trials(load: Load, options: argparse.Namespace) -> dict[str, Trial]:
             return workload(bed)
 
     this, other = options.binary, options.beside
-    clusters = {THIS: Binaries(this, [this])}
+    clusters = {THIS: Binaries(this, [this], FIXED_CUTS)}
     if options.chunking == "files":
         clusters[THIS] = Binaries(this, [this], FILE_CUTS)
     if options.chunking == "both" and load.workload in busy_workloads.SEED_FOLDERS:

@@ -30,7 +30,7 @@ namespace {
 constexpr Duration kAgentStartTimeout = std::chrono::seconds(30);
 
 struct DeployCommandOptions : InstallOptions {
-  std::string folder, action, link;
+  std::string folder, action, link, private_entries;
   std::optional<double> linger_seconds;
   bool overwrite = false, json = false, pin = false;
 };
@@ -129,6 +129,7 @@ class DeployRun {
       return chosen.error();
     how.overwrite = options_.overwrite;
     how.needs_pin = options_.pin;
+    how.refuses_private = options_.private_entries == "refuse";
     how.prune = chosen.has_value();
     if (!chosen)
       net::log_warn("keeping old releases, because they cannot be unpinned: " +
@@ -336,6 +337,10 @@ void add_deploy(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--overwrite", options->overwrite,
                   "Replace an incomplete copy of the release")
       ->inherits("fetch")
+      ->group(FlagGroup::kWriting);
+  add_own_option(*command, "--private MODE", &options->private_entries,
+                 "For a link with private files: `keep` them private (the default), or `refuse` it")
+      ->one_of({"keep", "refuse"})
       ->group(FlagGroup::kWriting);
   add_flag_option(*command, "--pin", options->pin,
                   "Require the agent, and space in its store, where it pins every kept release")

@@ -24,6 +24,7 @@
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/variables.h"
+#include "tools/p2p/releases/current_cuts.h"
 #include "tools/p2p/releases/publish_references.h"
 #include "tools/p2p/releases/publish_run.h"
 #include "tools/p2p/releases/rollout_plan.h"
@@ -251,6 +252,12 @@ Result<int> seed_and_publish(const PublishOptions& options,
   const bool is_piped = how.paths.front() == "-";
   // Keeps start_seeding() from choosing, and logging the reason, a second time.
   how.agent.never |= !agent && !is_piped;
+  if (const Release* const current = publisher.releases().newest();
+      current != nullptr && !is_piped) {
+    P2P_ASSIGN(const bool matches,
+               matches_with_fixed_cuts(how, current->link(publisher.link()), agent));
+    if (matches) how.tree.cuts_at_files = false;
+  }
   const std::vector<Release>& releases = publisher.releases().releases;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
   if (agent &&
@@ -308,7 +315,9 @@ Result<int> publish(const PublishOptions& given) {
   PublishOptions options = given;
   const std::uint64_t target = take_release_number(options);
   P2P_TRY(check(options));
+  if (std::string& rule = options.seed.tree_flags.private_entries; rule.empty()) rule = "refuse";
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
+  options.seed.tree.records_excludes = false;  // a release is never updated in place
   using enum ListChange::Kind;
   PublishPlan plan{.wait = options.wait, .started = net::Loop::now()};
   plan.change.kind = options.rollback  ? kRollBack

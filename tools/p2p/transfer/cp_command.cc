@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/pasted_link.h"
+#include "content/private_entries.h"
 #include "copy/host_list.h"
 #include "copy/jump_host.h"
 #include "copy/rsync_patterns.h"
@@ -67,8 +68,7 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.output = seed.path = folder / "data";
   fetching.part = options.part;
   fetching.placement = {.updates = true, .deletes = true};
-  // The hosts enforce the limit. Here it only admits a prefix that has no objects left.
-  if (options.placement.max_deletes != UINT64_MAX) fetching.placement.max_deletes = UINT32_MAX;
+  fetching.placement.allows_empty = options.placement.allows_empty;
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
   fetching.linger_seconds = 0;
@@ -84,6 +84,10 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.on_open = [&](const Manifest& manifest) {
     seed.name = manifest.name;
     seed.tree.archive = manifest.archive.has_value();
+    // Without marks, the staged files are private only by this user's umask.
+    seed.tree.private_entries =
+        has_private_marks(manifest) ? PrivateEntries::kKeep : PrivateEntries::kOpen;
+    seed.link_excludes = manifest.excludes;
   };
   if (const auto fetched = fetch(fetching); !fetched) {
     if (std::error_code ignored;
@@ -127,6 +131,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   P2P_SET(job.tree, read_tree_flags(options.tree_flags,
                                     is_local_folder ? paths : std::vector<std::string>()));
   job.tree.archive = true;
+  job.tree.records_excludes = false;  // the hosts get them with their job
   job.tree.excludes = copy::accept_rsync_spellings(job.tree.excludes);
   job.doubts = copy::rsync_includes(job.tree.excludes);
 

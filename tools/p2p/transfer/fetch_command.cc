@@ -416,6 +416,8 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
     if (is_given && !placement.updates) return usage_error(flag, " needs --update");
   if (placement.max_deletes != UINT64_MAX && !placement.deletes)
     return usage_error("--max-delete needs --delete");
+  if (placement.allows_empty && !placement.deletes)
+    return usage_error("--allow-empty needs --delete");
   if (placement.updates && options.overwrite && origin_of("--overwrite") == "--overwrite")
     return usage_error(
         "--update and --overwrite cannot be combined: --update replaces changed files, "
@@ -423,7 +425,9 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
   return {};
 }
 
-Result<int> fetch(const FetchOptions& options) {
+Result<int> fetch(const FetchOptions& given) {
+  FetchOptions options = given;
+  options.placement.deletes |= options.placement.deletes_excluded;
   P2P_ASSIGN(const engine::Request request, fetch_request(options));
   const bool is_whole_download = !request.reads && !request.older && request.part.empty();
   const bool is_plain =
@@ -444,9 +448,8 @@ Result<int> fetch(const FetchOptions& options) {
   }
   if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
     link->known_manifest = kept_manifest(link->content);
-  FetchOptions own = options;
-  if (options.placement.rehashes) rehash_against_origin(job, own);
-  return run_fetch(own, job, turn.get());
+  if (options.placement.rehashes) rehash_against_origin(job, options);
+  return run_fetch(options, job, turn.get());
 }
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
@@ -465,6 +468,9 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
   add_option(command, "--max-delete N", options.placement.max_deletes,
              "With --delete: fail, and change nothing, if more files and folders would be deleted")
       ->range(0, UINT32_MAX)
+      ->group(FlagGroup::kUpdate);
+  add_option(command, "--allow-empty", options.placement.allows_empty,
+             "With --delete: empty the copy if a prefix has only folder markers left")
       ->group(FlagGroup::kUpdate);
   add_option(command, "--dry-run", options.dry_run, "With --update: only list what would change")
       ->group(FlagGroup::kUpdate);
@@ -525,6 +531,9 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kAgent);
   add_copy_option(*command, options->copy, true);
   add_write_options(*command, *options)->envname("P2P_OVERWRITE");
+  add_option(*command, "--delete-excluded", options->placement.deletes_excluded,
+             "Like --delete, and also delete the files that match the excludes of `p2p seed`")
+      ->group(FlagGroup::kUpdate);
   command->footer(
       "Example:\n"
       "  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 5m\n"

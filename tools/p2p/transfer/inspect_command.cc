@@ -14,6 +14,7 @@
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "content/peer_secret.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -113,6 +114,7 @@ void add_listing_json(const Manifest& manifest, const Part& part, nlohmann::json
     nlohmann::json file = {
         {"kind", kind_text(entry.kind)}, {"path", entry.path}, {"bytes", entry.size_bytes}};
     if (manifest.archive) file.update(metadata_json(manifest.archive->entries[i]));
+    if (entry.is_private) file["private"] = true;
     if (const std::string* first = hard_link_of(manifest, i)) file["hard_link_to"] = *first;
     json["files"].push_back(std::move(file));
   });
@@ -127,6 +129,7 @@ void print_entry(const Entry& entry, const Metadata* metadata, const std::string
         absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(metadata->mtime_seconds),
                          absl::UTCTimeZone()));
   absl::StrAppend(&line, entry.path, entry.target.empty() ? "" : " -> ", entry.target);
+  if (entry.is_private) line += " (private)";
   if (hard_link != nullptr) absl::StrAppend(&line, " (hard link to ", *hard_link, ")");
   if (metadata != nullptr && !metadata->xattrs.empty())
     absl::StrAppend(&line, " [", absl::StrJoin(transformed(metadata->xattrs, &Xattr::name), ", "),
@@ -144,6 +147,12 @@ void print_listing(const Manifest& manifest, const Part& part) {
   });
 }
 
+std::vector<std::string> private_folders_of(const Manifest& manifest) {
+  const std::vector<std::string_view> folders = parent_folders(manifest);
+  return transformed(manifest.private_folders,
+                     [&](std::uint32_t i) { return i == 0 ? "." : std::string(folders[i]); });
+}
+
 Status print_manifest(const Manifest& manifest, const ContentId& content,
                       const InspectOptions& options, const std::optional<SwarmId>& swarm = {}) {
   const Layout layout = manifest.layout();
@@ -159,6 +168,8 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
       json["part"] = {{"entries", part.entries}, {"of", part.chosen.size()}, {"bytes", part.bytes}};
     if (manifest.archive) json["archive"] = true;
     if (manifest.cuts) json["chunking"] = "files";
+    if (!manifest.private_folders.empty()) json["private_folders"] = private_folders_of(manifest);
+    if (!manifest.excludes.empty()) json["excludes"] = manifest.excludes;
     if (options.files) add_listing_json(manifest, part, json);
     print_json(json);
     return {};
@@ -173,6 +184,14 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
         format_bytes(layout.chunk_bytes), manifest.cuts ? ", cut at file borders\n" : "\n");
   if (manifest.archive)
     print("archive    with modes, owners, times, hard links and extended attributes\n");
+  if (has_private_marks(manifest))
+    print("private    ",
+          counted(manifest.private_folders.size() + static_cast<std::size_t>(std::ranges::count_if(
+                                                        manifest.entries, &Entry::is_private)),
+                  "file or folder", "files or folders"),
+          "\n");
+  if (!manifest.excludes.empty())
+    print("excludes   ", net::terminal_text(absl::StrJoin(manifest.excludes, " ")), "\n");
   if (!options.part.empty())
     print("matching   " + part_text(part.entries, part.chosen.size(), part.bytes) + "\n");
   if (!options.files && options.part.empty()) {

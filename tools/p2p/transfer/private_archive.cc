@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "content/private_entries.h"
 #include "net/log.h"
 
 namespace p2p::cli {
@@ -32,6 +33,7 @@ void warn_of_other_users(const client::Client& agent, const std::string& name) {
 }  // namespace
 
 void warn_of_private_archive(const client::Client& agent, const Manifest& manifest) {
+  if (has_private_marks(manifest)) warn_of_other_users(agent, manifest.name);
   if (!manifest.archive) return;
   const auto is_private = [](const Metadata& each) { return (each.mode & S_IROTH) == 0; };
   if (std::ranges::any_of(manifest.archive->folders, is_private) ||

@@ -1,4 +1,4 @@
-// Whoever can open an agent's socket can read all of its store, whatever modes an archive has.
+// Whoever can open an agent's socket can read all of its store, also private files.
 #pragma once
 
 #include "client/client.h"

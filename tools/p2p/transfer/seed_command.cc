@@ -6,12 +6,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "agent/requests.h"
 #include "agent/socket_path.h"
 #include "base/counted.h"
 #include "base/shell_word.h"
 #include "base/units.h"
 #include "client/store_client.h"
 #include "content/pasted_link.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
 #include "net/log.h"
@@ -132,7 +134,26 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   return local;
 }
 
-Status adapt_to_agent(const SeedOptions& options, engine::SeedRequest& request) {
+// An agent of 0.8.0 is asked without the newer keys, unless the content needs them. It then refuses
+// the request.
+Status adapt_to_earlier_agent(const client::Client& agent, engine::SeedRequest& request) {
+  if (agent.understands({{"op", agent::SeedPathsRequest::kOp}, {"private", true}})) return {};
+  TreeOptions& tree = request.tree;
+  const bool has_default_cuts = std::exchange(request.keeps_id, false);
+
+  const bool may_mark = tree.private_entries != PrivateEntries::kOpen && !tree.archive;
+  if (!request.link && (may_mark || tree.records_excludes)) {
+    P2P_ASSIGN(const Walked walked, walk_paths(request.paths, {request.name, true, tree, tell}));
+    if (has_private_marks(walked.manifest) || !walked.manifest.excludes.empty()) return {};
+  }
+  tree.private_entries.reset();
+  tree.records_excludes = false;
+  if (has_default_cuts) tree.cuts_at_files = false;
+  return {};
+}
+
+Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
+                      engine::SeedRequest& request) {
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   request.is_transient =
       stays_in_foreground(options) || options.wants_copies() || options.is_release;
@@ -143,7 +164,15 @@ Status adapt_to_agent(const SeedOptions& options, engine::SeedRequest& request) 
   // symlinks.
   if (options.tree.dereference)
     P2P_TRY(walk_paths(request.paths, {options.name, true, options.tree, tell}));
-  return {};
+  // The agent may be unable to read private files, and would report that instead.
+  if (options.tree.private_entries == PrivateEntries::kRefuse)
+    if (const auto walked = walk_paths(request.paths, {options.name, true, options.tree});
+        !walked && walked.error().code == ErrorCode::kUsage)
+      return walked.error();
+
+  request.keeps_id = !options.is_release && options.tree_flags.chunking.empty() &&
+                     options.tree_flags.private_entries != "keep";
+  return adapt_to_earlier_agent(agent, request);
 }
 
 Result<Seeding> seed_in_place(const SeedOptions& options,
@@ -153,12 +182,13 @@ Result<Seeding> seed_in_place(const SeedOptions& options,
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   P2P_ASSIGN(engine::SeedRequest request, seed_request(options, how));
   std::unique_ptr<engine::LocalEngine> own;
-  if (agent) P2P_TRY(adapt_to_agent(options, request));
+  if (agent) P2P_TRY(adapt_to_agent(*agent, options, request));
   if (!agent) P2P_SET(own, start_seeder(run->callee().loop, options, request));
 
   const Status seeded = run->seed(std::move(own), request,
                                   {how.job.progress, how.on_refused, net::log_warn<std::string>});
-  if (seeded && agent && options.tree.archive)
+  if (seeded && agent &&
+      (options.tree.archive || options.tree.private_entries == PrivateEntries::kKeep))
     for (const auto& path : request.paths) warn_of_private_archive(*agent, path);
   if (seeded) return Seeding{options, std::move(run)};
 
@@ -375,6 +405,7 @@ Result<Seeding> start_seeding(SeedOptions options) {
     P2P_ASSIGN(options.piped, PipedFile::read());
     options.paths = {options.piped->path().string()};
     if (options.name.empty()) options.name = kPipedName;
+    options.tree.private_entries = PrivateEntries::kOpen;  // the mode is that of a temporary file
   }
   if (options.link.empty()) options.link = link_of_environment(options);
 

@@ -10,11 +10,13 @@
 #include "content/hash_chunks.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/sync/checksum_comparison.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
 #include "storage/download/part_record.h"
+#include "storage/download/place.h"
 #include "storage/files/folders.h"
 #include "storage/records/suspects.h"
 #include "storage/scan/differences.h"
@@ -46,7 +48,13 @@ Result<std::vector<std::string>> differences_at(const VerifyOptions& options, Tr
                                                 const Manifest& expected, const Part& part) {
   tree.archive = expected.archive.has_value();
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
-  P2P_ASSIGN(const Listing found, list_path(options.path(), tree, &expected));
+  P2P_ASSIGN(Listing found, list_path(options.path(), tree, &expected));
+  // The top of a release is never private.
+  if (has_private_top(expected) && release_at(real_path(options.path()).value_or(""))) {
+    auto closed = std::make_shared<Manifest>(*found.manifest);
+    set_private_top(*closed, true);
+    found.manifest = std::move(closed);
+  }
   return list_differences(expected, part, *found.manifest,
                           options.same_owner ? Restore::kAll : Restore::kUnprivileged,
                           FileSystem::at(options.path()));
@@ -153,14 +161,15 @@ Result<int> verify_part(const Subject& subject, const PartRecord& record, const 
 
 // A scan with the wrong cuts costs a pass, so a large folder is worth a short wait for the
 // manifest.
-bool is_known_to_have_cuts(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+bool is_known_to_have_fixed_cuts(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+  constexpr std::uint64_t kLargeBytes = std::uint64_t{1} << 30;
   const auto listing = list_path(options.path(), tree);
   if (!listing || listing->manifest->root == Manifest::Root::kFile) return false;
-  if (listing->manifest->layout().total_bytes < kNotableRereadBytes) return false;
+  if (listing->manifest->layout().total_bytes < kLargeBytes) return false;
 
   job.request.timeout = std::chrono::seconds(1);
   const auto fetched = fetch_manifest(std::move(job), options);
-  return fetched && fetched->manifest->cuts;
+  return fetched && !fetched->manifest->cuts;
 }
 
 Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
@@ -168,13 +177,10 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
   how.tree = tree;
-  how.tree.cuts_at_files = is_known_to_have_cuts(subject.job, tree, options);
+  how.tree.cuts_at_files = !is_known_to_have_fixed_cuts(subject.job, tree, options);
   how.expected = subject.link.content;
-  // The link's own cuts decide which names are allowed, and may be unknown so far.
-  std::vector<std::string> refused;
-  const OnRefused on_refused =
-      std::exchange(how.on_refused, [&](const std::string& text) { refused.push_back(text); });
-  Result<Scan> scanned = scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
+  const Result<Scan> scanned =
+      scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
   line.wipe();
   // A path with the link's id needs no peer.
   std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
@@ -182,11 +188,6 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
     P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
     expected = fetched.manifest;
   }
-  if (!scanned && expected->cuts && !std::exchange(how.tree.cuts_at_files, true)) {
-    refused.clear();
-    scanned = scan_path(options.path(), how);
-  }
-  if (on_refused) std::ranges::for_each(refused, on_refused);
   if (!scanned) return scanned.error();
   const Manifest& found = *scanned->manifest;
   if (found.root != expected->root) {
@@ -202,7 +203,11 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   const ChunkIndex count = expected->layout().chunk_count();
   Bitfield good(count, false), bad(count, true);
   P2P_ASSIGN(const auto files, FileSet::open(expected, options.path(), read_mode(tree)));
-  if (found.entries == expected->entries && found.layout() == expected->layout()) {
+  const auto has_same_bytes = [](const Entry& a, const Entry& b) {
+    return a.path == b.path && a.is_file() == b.is_file() && a.size_bytes == b.size_bytes;
+  };
+  if (std::ranges::equal(found.entries, expected->entries, has_same_bytes) &&
+      found.layout() == expected->layout()) {
     for (ChunkIndex i = 0; i < count; ++i)
       if (found.chunk_hashes[i] == expected->chunk_hashes[i]) good.set(i);
   } else {

@@ -28,6 +28,8 @@ p2p_tracker_flags: {}
 
 # The number of releases to keep in p2p_folder/releases, including the current one.
 p2p_keep: 3
+# For files of a release that other users cannot read: refuse, keep (private, for the owner of p2p_folder) or open (to all users).
+p2p_private: refuse
 # Paths of a release that become symlinks into p2p_folder/shared: ["log/", ".env"]. With a final slash, a missing folder is created.
 p2p_shared: []
 # A shell command that each host runs in a new release, before it switches: "./manage.py migrate".

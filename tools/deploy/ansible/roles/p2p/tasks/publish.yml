@@ -10,6 +10,8 @@
 - name: Seed p2p_path
   ansible.builtin.command:
     argv: [p2p, seed, "{{ p2p_path }}"]
+  environment:
+    P2P_SEED_PRIVATE: "{{ p2p_private }}"
   register: p2p_published
   changed_when: false
 

@@ -8,7 +8,7 @@
 
 - name: Fetch the release and make it current
   ansible.builtin.command:
-    argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'release', '-', '--keep', p2p_keep | string]
+    argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'release', '-', '--keep', p2p_keep | string, '--private', p2p_private]
       + (['--shared'] | product([p2p_shared] | flatten | select) | flatten)
       + (['--before', '$BEFORE_COMMAND'] if p2p_before else [])
       + (['--then', p2p_then] if p2p_then else []) + ['--'] + p2p_fetch_flags }}"

@@ -1,0 +1,356 @@
+"""Private entries, the top of an existing target, the excludes of `seed`, and the ids of links that 0.8.0 has made."""
+
+import os
+import shutil
+import stat
+import subprocess
+import unittest
+
+from tests.e2e.cp.cp_test import Copies
+from tests.e2e.folders.archive_test import SECRET, files_with
+from tests.e2e.folders.archives import STRANGER, USER, Archives, HostOf, needs_root
+from tests.e2e.replicas.retention_test import Fleet
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
+from tests.kit.harness import BINARY, CORRUPT, MALFORMED, OK, USAGE
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts, http_get, needs_fuse, wait_release
+from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.releases import LAST_RELEASE
+from tests.kit.waiting import wait_until
+
+AT_SOURCE = {".env": 0o640, "run": 0o700, "keys": 0o750, "keys/id": 0o644, "empty": 0o700, "public": 0o644}
+IN_COPY = AT_SOURCE | {".env": 0o600, "keys": 0o700}
+OPENED = {name: 0o755 if mode & 0o100 else 0o644 for name, mode in AT_SOURCE.items()}
+PRIVATE = (".env", "run", "keys", "empty")
+TOO_NEW = "version 5 .*upgrade p2p"
+
+
+def write_app(folder, modes=AT_SOURCE):
+    for name in ("keys", "empty"):
+        (folder / name).mkdir(parents=True)
+    for name in (".env", "run", "keys/id"):
+        (folder / name).write_bytes(SECRET)
+    (folder / "public").write_bytes(b"the public text" + os.urandom(MIB))
+    for name, mode in modes.items():
+        (folder / name).chmod(mode)
+    return folder
+
+
+def mode_of(path):
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def modes_in(folder):
+    return {name: mode_of(folder / name) for name in AT_SOURCE}
+
+
+class Apps(Archives):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.source = write_app(self.folder / "source")
+
+    def link(self, *flags, path=None):
+        return self.seed(path or self.source, *flags)[1]
+
+
+class Routes(Apps):
+    @needs_root
+    def test_no_other_user_reads_a_private_file_while_it_arrives_or_later(self):
+        for number, flags in enumerate((None, (), ("--copy", "link"), ("--copy", "none"))):
+            with self.subTest(flags=flags):
+                host = HostOf(self, f"host{number}")
+                if flags is not None:
+                    host.start_agent()
+                relay, link = self.serve_link(self.source, hold_at=8 * CHUNK)
+                fetch = host.start("fetch", link, "-o", host.copy, *flags or ())
+                wait_until(lambda: relay.sent >= 8 * CHUNK, "a part has arrived", fetch)
+                self.assertEqual(files_with(SECRET, host.folder, USER), [])
+                relay.release()
+                self.assertEqual(fetch.wait(), OK)
+
+                self.assertEqual(files_with(SECRET, host.folder, USER), [])
+                self.assertEqual(files_with(SECRET, host.copy, {}), [".env", "id", "run"])
+                self.assertEqual(files_with("the public text", host.copy, STRANGER), ["public"])
+                self.assertEqual([(host.copy / name).stat().st_uid for name in PRIVATE], [0] * len(PRIVATE))
+                self.stop_seeder()
+
+    def test_the_modes_of_a_copy_a_part_and_a_single_file(self):
+        host = Host(self, "host")
+        host.run("fetch", link := self.link(), "-o", "copy")
+        host.run("fetch", self.link("--private", "open"), "-o", "opened")
+        for pattern in ("public", "keys", "*"):
+            host.run("fetch", link, "-o", "parts", "--only", pattern)
+        self.assertEqual([modes_in(self.folder / name) for name in ("copy", "opened", "parts")], [IN_COPY, OPENED, IN_COPY])
+
+        host.run("fetch", self.link(path=self.source / ".env"), "-o", "single")
+        self.source.chmod(0o750)
+        host.run("fetch", self.link(), "-o", "closed")
+        self.assertEqual([mode_of(self.folder / name) for name in ("single", "closed", "copy")], [0o600, 0o700, 0o755])
+
+    def test_an_update_closes_private_entries_and_verify_reports_open_ones(self):
+        host, link = Host(self, "host"), self.link()
+        host.run("fetch", self.link("--private", "open"), "-o", copy := self.folder / "copy")
+        verify = host.start("verify", link, copy, "--json")
+        self.assertEqual(verify.wait(), CORRUPT)
+        self.assertCountEqual([line.split(":")[0] for line in verify.json_lines()[0]["differences"]], PRIVATE)
+
+        (copy / "run").write_text("replaced, and not only changed in place")
+        (copy / "public").chmod(0o600)
+        host.run("fetch", link, "-o", copy, "--update")
+        self.assertEqual(modes_in(copy), IN_COPY | {"public": 0o600})
+        for path in (copy, self.source):
+            host.run("verify", link, path)
+        self.assertIn("up to date", host.run("fetch", link, "-o", copy, "--update", "--dry-run").error_text())
+
+    def test_http_withholds_private_files(self):
+        host = HostOf(self, "host").start_agent()
+        host.run("fetch", self.link(), "--store-only")
+        content = f"/content/{host.listed()['source']['id']}"
+        self.assertEqual([http_get(host.http, f"{content}/{name}")[0] for name in ("public", ".env", "keys/id")], [200, 403, 403])
+
+    @needs_root
+    @needs_fuse
+    def test_a_mount_for_all_users_withholds_private_files(self):
+        for number, flags in enumerate(((), ("--except", "empty"))):
+            mount = HostOf(self, f"host{number}").mount(self.link(), at := self.folder / f"mount{number}", "--allow-others", *flags)
+            self.assertEqual(files_with(SECRET, at, {}), [".env", "id", "run"])
+            self.assertEqual(files_with("text", at, STRANGER), ["public"])
+            self.assertEqual(mount.stop(), OK)
+
+    def test_stdin_is_not_private(self):
+        seeder = self.publisher.start("-c", 'echo text | exec "$0" seed -', self.binary, binary="/bin/sh", start_new_session=True)
+        self.addCleanup(os.killpg, seeder.process.pid, 9)
+        Host(self, "host").run("fetch", seeder.first_line(), "-o", "copy")
+        self.assertEqual(mode_of(self.folder / "copy"), 0o644)
+
+
+class Tops(Apps):
+    def test_an_existing_top_gains_no_permissions(self):
+        host = Host(self, "host")
+        for kind in ((), ("--archive",)):
+            folder, file = (self.link(*kind, path=path) for path in (self.source, self.source / "public"))
+            for flag in ("--overwrite", "--update"):
+                for mode in (0o700, 0o750, 0o755):
+                    with self.subTest(kind=kind, flag=flag, mode=oct(mode)):
+                        (top := self.folder / f"top{len(self.processes)}").mkdir(mode)
+                        host.run("fetch", folder, "-o", top, flag)
+                        self.assertEqual((mode_of(top), mode_of(top / "public")), (mode, 0o644))
+
+                        (single := top / "single").touch(mode & 0o666)
+                        host.run("fetch", file, "-o", single, flag)
+                        self.assertEqual((mode_of(single), single.stat().st_size > MIB), (mode & 0o666, True))
+
+    @needs_root
+    def test_a_replaced_top_keeps_its_readers(self):
+        (top := self.folder / "top").mkdir(0o750)
+        os.chown(top, USER["user"], STRANGER["group"])
+        Host(self, "host").run("fetch", self.link(), "-o", top, "--overwrite")
+        self.assertEqual((mode_of(top), top.stat().st_uid, top.stat().st_gid), (0o750, USER["user"], STRANGER["group"]))
+
+    @needs_root
+    def test_a_volume_is_closed_for_a_private_top_and_not_opened_by_an_archive(self):
+        for source_mode, volume_mode, flags in ((0o700, "755", ()), (0o755, "700", ("--archive",))):
+            (volume := self.folder / f"volume{volume_mode}").mkdir()
+            if subprocess.run(["mount", "-t", "tmpfs", "-o", f"mode={volume_mode}", "none", volume]).returncode != 0:
+                self.skipTest("cannot mount a tmpfs")
+            self.addCleanup(subprocess.run, ["umount", "--lazy", volume])
+            self.source.chmod(source_mode)
+            self.publisher.run("fetch", self.link(*flags), "-o", volume)
+            self.assertEqual(mode_of(volume), 0o700)
+
+
+class Releases(Apps):
+    def publish(self, *flags):
+        return self.publisher.start("publish", "app", self.source, "--key", "publisher.key", *self.network_flags, *flags)
+
+    def test_publish_refuses_private_entries_until_a_flag_decides(self):
+        self.start_cluster()
+        self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+        self.assert_refused(self.publish(), (USAGE, r"4 private files or folders \(\.env, empty, keys, run\).*--private keep.*--private open"))
+        self.assert_refused(self.publish("--private", "open", "--archive"), (USAGE, "cannot be combined"))
+
+        host, app = Host(self, "host"), self.folder / "app"
+        self.source.chmod(0o700)
+        follower = None
+        for number, (flag, wanted) in enumerate((("keep", IN_COPY), ("open", OPENED)), 1):
+            link = (publisher := self.publish("--private", flag)).first_line()
+            follower = follower or host.follow(link, app)
+            wait_release(follower, number)
+            self.assertEqual((modes_in(app / "current"), mode_of(app / "current")), (wanted, 0o755))
+            publisher.stop()
+
+        for name, mode in OPENED.items():
+            (self.source / name).chmod(mode)
+        (self.source / "new").touch()
+        self.publish("--exclude", "*.log")
+        wait_release(follower, 3)
+        self.assertEqual(mode_of(app / "current"), 0o755)
+        self.assertLessEqual({"excludes", "private_folders"} & host.run("inspect", link, "--json").json_lines()[0].keys(), set())
+
+    @needs_root
+    def test_root_gives_private_entries_to_the_owner_of_the_folder(self):
+        self.source.chmod(0o700)
+        for number, (seed_flags, flags) in enumerate((((), ()), ((), ("--copy", "link")), (("--archive",), ()))):
+            with self.subTest(seed_flags=seed_flags, flags=flags):
+                host, app, link = HostOf(self, f"host{number}"), self.folder / f"app{number}", self.link(*seed_flags)
+                if flags:
+                    host.start_agent()
+                app.mkdir()
+                os.chown(app, USER["user"], USER["group"])
+                host.run("deploy", app, "release", link, *flags)
+                self.assertEqual(files_with(SECRET, f"{app}/current/", USER), [".env", "id", "run"])
+                self.assertEqual(files_with(SECRET, app, STRANGER), [])
+                self.assertEqual((app / "current/public").stat().st_nlink, 2 if flags else 1)
+                host.run("verify", link, app / "current")
+
+    @needs_root
+    def test_a_file_that_is_put_back_or_shared_stays_private(self):
+        host, app, first = HostOf(self, "host"), self.folder / "app", self.link()
+        second = self.link(path=write_app(self.folder / "second"))
+        app.mkdir()
+        os.chown(app, USER["user"], USER["group"])
+        host.run("deploy", app, "release", first)
+        shutil.rmtree(app / "current/keys")
+        (app / "current/.env").unlink()
+        host.run("deploy", app, "release", second)
+        host.run("deploy", app, "rollback", second)
+        self.assertEqual(files_with(SECRET, f"{app}/current/", USER), [".env", "id", "run"])
+
+        host.run("deploy", app, "release", second, "--shared", "keys/id", "--shared", ".env")
+        self.assertEqual(files_with(SECRET, app / "shared", USER), [".env", "id"])
+        self.assertEqual(files_with(SECRET, app, STRANGER), [])
+
+
+class Excludes(Hosts, Copies):
+    def setUp(self):
+        super().setUp()
+        for name in (".env", "uploads/1"):
+            self.random_file(f"model/{name}", 10)
+        self.link = self.seed(self.source, "--exclude", ".env", "--exclude", "uploads/", "--exclude", "*.log", "--exclude", "!old.log")[1]
+
+    def litter(self, folder):
+        return [self.random_file(f"{folder}/{name}", 5) for name in (".env", "uploads/a/2", "gone/today.log", "gone/old.log", "extra")]
+
+    def test_they_protect_from_delete_until_delete_excluded(self):
+        for host in (Host(self, "plain"), Host(self, "cached").start_agent()):
+            own, update = self.litter(host.folder / "copy"), ("fetch", self.link, "-o", host.folder / "copy", "--update")
+            host.run(*update, "--delete")
+            self.assertEqual([path.exists() for path in own], [True, True, True, False, False])
+            host.run(*update, "--delete-excluded")
+            self.assert_files(self.source, host.folder / "copy", ["weights", "sub/token"])
+
+    def test_cp_of_the_link_keeps_them_and_the_private_file(self):
+        own = self.litter("hosts/a/model")
+        self.cp(self.link, "a:", "--update", "--delete")
+        self.assertEqual([path.exists() for path in own], [True, True, True, False, False])
+        self.assertEqual([mode_of(self.hosts / "a/model" / name) for name in ("sub/token", "weights")], [0o600, 0o644])
+
+
+class BesideLastRelease(WithLastRelease, Copies):
+    """The folder `model` has a private file."""
+
+    def id_of(self, link):
+        return link.split("/")[2].split("#")[0]
+
+    def test_an_old_link_verifies_and_is_seeded_without_a_peer(self):
+        self.source.chmod(0o700)
+        for flags in ((), ("--archive",), ("--chunking", "files")):
+            with self.subTest(flags=flags):
+                with self.by(OLD):
+                    seeder, link = self.seed(self.source, "--exclude", "*.log", *flags)
+                seeder.stop()
+                self.publisher.run("verify", link, self.source, "--exclude", "*.log")
+                self.assertEqual(self.id_of(self.seed(self.source, "--exclude", "*.log", "--link", link)[1]), self.id_of(link))
+
+    def test_a_path_that_the_agent_seeds_keeps_its_link_until_it_changes(self):
+        with self.by(OLD):
+            host = self.host.start_agent()
+            link = host.run("seed", self.source).first_line()
+        for _ in range(2):
+            host.agent.stop()
+            self.assertEqual(host.restart_agent().run("seed", self.source).first_line(), link)
+
+        self.random_file("model/new", 10)
+        changed = host.run("seed", self.source).first_line()
+        self.assertEqual(len(host.run("list", "--json").json_lines()), 1)
+        self.publisher.run("fetch", changed, "-o", "copy")
+        self.assertEqual(mode_of(self.folder / "copy/sub/token"), 0o600)
+
+    def test_private_keep_gives_such_a_path_a_new_link(self):
+        with self.by(OLD):
+            host = self.host.start_agent()
+            old = host.run("seed", self.source).first_line()
+        host.agent.stop()
+        new = host.restart_agent().run("seed", self.source, "--private", "keep").first_line()
+        self.assertNotEqual(new, old)
+        self.assertEqual(host.run("seed", self.source).first_line(), new)
+        self.publisher.run("fetch", old, "-o", "copy")
+
+    def test_an_old_agent_seeds_only_what_needs_no_new_manifest(self):
+        with self.by(OLD):
+            host = self.host.start_agent()
+            link = host.run("seed", self.source).first_line()
+        self.assert_refused(host.start("seed", self.source), (USAGE, "older version"))
+        self.assertEqual(host.run("seed", self.source, "--private", "open").first_line(), link)
+        (self.source / "sub/token").chmod(0o644)
+        self.assertEqual(host.run("seed", self.source).first_line(), link)
+        self.assert_refused(host.start("seed", self.source, "--exclude", "x"), (USAGE, "older version"))
+
+    def test_publish_keeps_the_id_of_the_current_release_and_a_new_one_gets_its_hooks(self):
+        self.start_cluster()
+        self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+        (self.source / "sub/token").chmod(0o644)
+        host, app, follower = self.host, self.folder / "app", None
+        for number, (version, flags, folders) in enumerate(((OLD, (), 1), (NEW, (), 1), (NEW, ("--chunking", "files"), 2)), 1):
+            with self.by(version):
+                publisher = self.publisher.start("publish", "app", self.source, "--key", "publisher.key", *self.network_flags, *flags)
+            follower = follower or host.follow(publisher.first_line(), app, "--before", f"echo >>{self.folder}/hooks")
+            follower.wait_line(follower.err, lambda line: f"release {number} of app is" in line and "current" in line)
+            self.assertEqual((len(list(app.glob("releases/[!.]*"))), len((self.folder / "hooks").read_text())), (folders, folders))
+            publisher.stop()
+
+    def test_the_last_release_refuses_the_content_and_changes_nothing(self):
+        link, own = self.seed(self.source)[1], self.random_file(f"hosts/{OLD}/model/own", 10)
+        with self.by(OLD):
+            self.assert_refused(self.publisher.start("fetch", link, "-o", own.parent, "--update", "--delete"), (MALFORMED, TOO_NEW))
+
+        self.login(OLD, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
+                        f"PATH=$PWD/bin:{os.path.dirname(os.path.realpath(self.binaries[OLD]))}:$PATH")
+        self.assertRegex(self.said(link, f"{OLD}:", "--update", "--delete", code=MALFORMED), TOO_NEW)
+        self.assertEqual(os.listdir(own.parent), ["own"])
+
+    def test_a_store_survives_a_return_to_the_last_release(self):
+        host, (seeder, link) = self.host.start_agent(), self.seed(self.source)
+        host.run("fetch", link, "--store-only", "--pin")
+        seeded = host.run("seed", write_app(self.folder / "app")).first_line()
+        seeder.stop()
+        host.agent.stop()
+        with self.by(OLD):
+            host.restart_agent().run("gc")
+            self.assertNotEqual(host.start("fetch", link, "-o", "refused", "--stall-timeout", "2s").wait(), OK)
+        host.agent.stop()
+
+        host.restart_agent().run("fetch", link, "-o", "copy")
+        self.assert_same(self.source, self.folder / "copy")
+        self.publisher.run("fetch", seeded, "-o", "seeded")
+
+
+class HolderOfLastRelease(Fleet):
+    def test_a_request_for_a_replica_fails_clearly_and_succeeds_after_the_upgrade(self):
+        try:
+            self.binary = released_binary(LAST_RELEASE)
+        except NoBinary as missing:
+            self.skipTest(str(missing))
+        holder, self.binary = self.holder(), BINARY
+        (self.source / "a.bin").chmod(0o600)
+        seed = self.ci("seed", self.source, "--copies", 1, "--timeout", "20s")
+        self.assertNotEqual(seed.wait(), OK)
+        self.assertRegex(seed.error_text(), TOO_NEW)
+
+        holder.agent.stop()
+        self.wait_reporting(holder.restart_agent())
+        self.assert_fetchable(self.ci_run("seed", self.source, "--copies", 1).first_line())
+
+
+if __name__ == "__main__":
+    unittest.main()
