@@ -49,10 +49,6 @@ void track_objects(Request& request) {
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
     auto held = placement.url_copy->compare(objects, stop);
-    if (held && placement.url_copy->may_empty_copy())
-      net::log_warn("there are no objects under ", origin::without_sas(name),
-                    ", so --delete empties the copy unless that exceeds --max-delete; "
-                    "to prevent this, keep the limit below the number of files");
     return held;
   };
 }

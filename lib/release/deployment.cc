@@ -510,6 +510,8 @@ Status Deployment::fetch() {
     request.link()->known_manifest = std::make_shared<const Bytes>(encode_manifest(*known));
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
+  request.target->placement.is_release = true;
+  request.target->placement.refuses_private = options_.refuses_private;
   request.timeout = is_only_rewritten_ ? short_timeout(options_.timeout) : options_.timeout;
   request.older = older_versions(options_.older, std::move(latest));
   if (job.agent && job.agent->is_remote()) request.older = nullptr;  // a grant port takes none

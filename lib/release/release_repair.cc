@@ -13,6 +13,7 @@
 #include "absl/strings/strip.h"
 #include "base/counted.h"
 #include "content/path_rules.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "crypto/keys.h"
 #include "net/log.h"
@@ -20,6 +21,7 @@
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "release/hook_changes.h"
+#include "storage/files/groups.h"
 
 namespace p2p::release {
 namespace {
@@ -426,7 +428,11 @@ std::optional<Metadata> ReleaseRepair::metadata_of(std::size_t index, RestoreJob
 
 Status ReleaseRepair::place_all(Restore restore) {
   RestoreJob job{.restore = restore, .file_system = FileSystem::at(tree_.root)};
+  job.groups = match_own_groups({});
+  job.private_owner = private_owner_in(folder_.path(), restore);
   TargetFolders parents({}, tree_.fd.get(), tree_.root, job);
+  std::vector<std::string_view> marked = marked_below_top(*manifest());
+  std::ranges::sort(marked);
 
   // A power cut must leave neither a file without its data, nor a current release without the file.
   P2P_TRY(sync_file_system(staging_fd_.get(), staging_));
@@ -441,7 +447,7 @@ Status ReleaseRepair::place_all(Restore restore) {
     Step& step = steps_.emplace_back(Step{index});
     if (now.kind != PathKind::kAbsent) P2P_TRY(displace(step, parent, now));
     if (task.wanted.kind == PathKind::kAbsent) continue;
-    P2P_TRY(place(index, parent, job));
+    P2P_TRY(place(index, parent, std::ranges::binary_search(marked, std::string_view(name)), job));
     step.is_placed = true;
   }
   P2P_TRY(parents.finish(false));
@@ -451,9 +457,16 @@ Status ReleaseRepair::place_all(Restore restore) {
   for (auto step = steps_.rbegin(); step != steps_.rend(); ++step) {
     if (tasks_.at(step->index).wanted.kind != PathKind::kFolder) continue;
     RestoreJob own = job;
-    if (const auto metadata = metadata_of(step->index, own))
-      P2P_TRY(restore_metadata(folders.open(tree_.paths[step->index].name), *metadata, own,
-                               tree_.shown(step->index)));
+    std::optional<Metadata> metadata = metadata_of(step->index, own);
+    if (!metadata) continue;
+
+    const std::string& name = tree_.paths[step->index].name;
+    const fs::path shown = tree_.shown(step->index);
+    P2P_ASSIGN(const Heritage heritage, parents.heritage(folder_part(name)));
+    const int folder = folders.open(name);
+    P2P_ASSIGN(const bool keeps_bits, give_group(folder, "", *metadata, heritage, own, shown));
+    if (!keeps_bits) metadata->mode = with_group_as_others(metadata->mode);
+    P2P_TRY(restore_metadata(folder, *metadata, own, shown));
   }
   return sync_file_system(tree_.fd.get(), tree_.root);
 }
@@ -490,11 +503,12 @@ Status ReleaseRepair::displace(Step& step, int parent, const PathState& now) {
 }
 
 // A path gets its metadata before it gets its name, so that a kill leaves no wrong permissions.
-Status ReleaseRepair::place(std::size_t index, int parent, RestoreJob job) {
+Status ReleaseRepair::place(std::size_t index, int parent, bool is_private, RestoreJob job) {
   const Task& task = tasks_.at(index);
   const std::string staged = std::to_string(index);
   const int staging = staging_fd_.get();
-  if ((task.wanted.kind == PathKind::kFolder && mkdirat(staging, staged.c_str(), 0777) != 0) ||
+  if ((task.wanted.kind == PathKind::kFolder &&
+       mkdirat(staging, staged.c_str(), is_private ? S_IRWXU : ACCESSPERMS) != 0) ||
       (task.wanted.kind == PathKind::kSymlink &&
        symlinkat(task.wanted.target.c_str(), staging, staged.c_str()) != 0))
     return system_error("create", staging_ / staged, errno);
@@ -522,8 +536,17 @@ Status ReleaseRepair::stage_metadata(std::size_t index, int parent, RestoreJob j
     (void)save_original(originals_, index, task.wanted.stamp, staged.fd.get(), shown);
 
   P2P_TRY(inherit_owner(parent, staged.fd.get(), job.restore, shown));
-  if (metadata) return restore_metadata(staged.fd.get(), *metadata, job, shown);
-  if (task.wanted.kind == PathKind::kFolder) return {};
+  if (metadata) {
+    P2P_TRY(restore_metadata(staged.fd.get(), *metadata, job, shown));
+    P2P_ASSIGN(const Heritage heritage, heritage_of(parent, job.policy, shown.parent_path()));
+    return give_group_and_limit(staging_fd_.get(), std::to_string(index), *metadata, heritage, job,
+                                shown);
+  }
+  if (task.wanted.kind == PathKind::kFolder) {
+    const bool is_private = (staged.status.st_mode & (S_IRWXG | S_IRWXO)) == 0;
+    return is_private ? give_to_private_owner(staged.fd.get(), staged.status, job, shown)
+                      : Status();
+  }
   return finish_mode(staged, manifest()->entries[index - tree_.first_entry], job, shown);
 }
 

@@ -109,7 +109,7 @@ class ReleaseRepair {
   Status place_all(Restore restore);
   Status stage_metadata(std::size_t index, int parent, RestoreJob job);
   Status displace(Step& step, int parent, const PathState& now);
-  Status place(std::size_t index, int parent, RestoreJob job);
+  Status place(std::size_t index, int parent, bool is_private, RestoreJob job);
   void record_result();
   void take_back(bool only_for_hook);
 

@@ -149,7 +149,7 @@ TEST_CASE("one object that stays listed fails a sync, as do too many deleted one
   CHECK(std::holds_alternative<Ledger::Commit>(ledger.next()) == commits);
 }
 
-TEST_CASE("no target loses a file to an empty prefix without --max-delete") {
+TEST_CASE("no target loses a file to an empty prefix without --allow-empty") {
   using enum SyncSituation::Target;
   for (const auto target : {kPassedOn, kOverwritten, kOther})
     for (unsigned bits = 0; bits < 8; ++bits) {
@@ -157,7 +157,7 @@ TEST_CASE("no target loses a file to an empty prefix without --max-delete") {
       const SyncSituation now{target, bit(0), bit(1), bit(2)};
       const SyncVerdict verdict = sync_verdict_for(now);
       const bool empties = !now.has_data && (target != kOther || now.would_delete_files);
-      const bool is_safe = !empties || now.has_max_delete;
+      const bool is_safe = !empties || now.allows_empty;
       CHECK((verdict == SyncVerdict::kCommit) == is_safe);
     }
 }

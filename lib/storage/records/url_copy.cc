@@ -84,7 +84,7 @@ SyncSituation UrlCopy::situation() const {
     return each.is_file() && !is_emr_marker(each.path);
   };
   SyncSituation now{.has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
-                    .has_max_delete = placement_.max_deletes != UINT64_MAX};
+                    .allows_empty = placement_.allows_empty};
 
   std::error_code ignored;
   if (needs_all_)
@@ -97,11 +97,6 @@ SyncSituation UrlCopy::situation() const {
   };
   now.would_delete_files = !now.has_data && deletable_ && std::ranges::any_of(*deletable_, is_file);
   return now;
-}
-
-bool UrlCopy::may_empty_copy() const {
-  const SyncSituation now = situation();
-  return !now.has_data && (now.would_delete_files || needs_all_);
 }
 
 Error missing_objects_error(const std::vector<std::string>& paths) {
@@ -120,11 +115,10 @@ Status UrlCopy::check_verdict() const {
       break;
     case SyncVerdict::kRefuseEmpty:
       return usage_error(Cause::kNotFound, kNoObjects,
-                         "; only --update --delete with --max-delete empties a copy");
+                         "; only --update --delete --allow-empty empties a copy");
     case SyncVerdict::kRefuseEmptyUpdate:
-      return usage_error(Cause::kNotFound, kNoObjects, "; an update empties ", target_.string(),
-                         " only if --max-delete allows it, as with --max-delete ",
-                         deletable_->size());
+      return usage_error(Cause::kNotFound, kNoObjects, "; nothing was changed. To empty ",
+                         target_.string(), ", pass --allow-empty");
   }
   return {};
 }

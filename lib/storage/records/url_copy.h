@@ -47,9 +47,6 @@ class UrlCopy {
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
 
-  // Whether compare() has found no data, and only --max-delete can still keep a copy's files.
-  // Blocks.
-  bool may_empty_copy() const;
   // For a target that is passed on as the whole source. Before compare().
   void require_all() { needs_all_ = true; }
 

@@ -12,22 +12,22 @@ struct SyncSituation {
 
   Target target = Target::kOther;
   bool has_data = true;  // the listing has more than folder markers
-  bool has_max_delete = false;
+  bool allows_empty = false;
   bool would_delete_files = false;  // by --delete, if the listing has no data
 };
 
 enum class SyncVerdict {
   kCommit,
   kRefuseEmpty,        // of a whole target
-  kRefuseEmptyUpdate,  // --max-delete would allow it
+  kRefuseEmptyUpdate,  // --allow-empty would allow it
 };
 
 // A prefix with only folder markers may be a drained inbox or a failed upload, so it empties a copy
-// only with --max-delete.
+// only with --allow-empty.
 constexpr SyncVerdict sync_verdict_for(const SyncSituation& now) {
   using enum SyncVerdict;
   using Target = SyncSituation::Target;
-  if (!now.has_data && !now.has_max_delete) {
+  if (!now.has_data && !now.allows_empty) {
     if (now.target != Target::kOther) return kRefuseEmpty;
     if (now.would_delete_files) return kRefuseEmptyUpdate;
   }
