@@ -110,6 +110,10 @@ Result<nlohmann::json> list_contents_json(const Client& agent) {
   return agent.ask_for<nlohmann::json>(agent::ListRequest(), "contents");
 }
 
+bool seeds_private_entries(const Client& agent) {
+  return agent.understands({{"op", agent::SeedPathsRequest::kOp}, {"private", true}}).has_value();
+}
+
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
   return agent.ask_for<engine::Changed>(pin_request(content, change));

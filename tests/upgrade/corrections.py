@@ -18,8 +18,7 @@ of       the class of commands.py whose steps the function gets, as an instance;
 
 from tests.kit.harness import LIMIT, USAGE
 from tests.upgrade.breaks import Correction
-from tests.upgrade.commands import Copy
-from tests.upgrade.commands import Sync
+from tests.upgrade.commands import Copy, Sync
 
 CORRECTIONS = []
 
@@ -32,6 +31,8 @@ def correction(**fields):
 def a_renewal_needs_the_revocations(step):
     is_renewal = step.words[0] == "issue" and step.words[3].startswith("$grant")
     return is_renewal and step.words[2] == "laptop" and not step.has("--tracker") and step.is_about_output()
+
+
 @correction(step="if a copy needs the permissions of a group that you are not in there",
             gain="no access for another group than the source's", of=Copy)
 def another_group_gets_no_more_than_others(copy):
@@ -41,6 +42,8 @@ def another_group_gets_no_more_than_others(copy):
     old, new = (int(mode, 8) for mode in modes)
     has_other_group = copy.new["facts"].get(f"group {copy.path}") != copy.new["facts"].get(f"group {copy.source}")
     return has_other_group and new & ~0o70 == old & ~0o70 and new & ~old == 0 and old & (old & 0o7) << 3 & ~new == 0
+
+
 ALLOW_EMPTY = "Pass `--allow-empty` to empty the copy of a prefix"
 
 

@@ -1,4 +1,7 @@
-"""Renamed flags: the old name works in files and variables, and --patience also on the command line. An invalid value shows which setting was taken."""
+"""Renamed flags: the old name works in files and variables, and --patience also on the command line.
+
+An invalid value shows which setting was taken.
+"""
 
 import signal
 import unittest

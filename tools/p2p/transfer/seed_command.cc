@@ -6,7 +6,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/requests.h"
 #include "agent/socket_path.h"
 #include "base/counted.h"
 #include "base/shell_word.h"
@@ -146,7 +145,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
 // An agent of 0.8.0 is asked without the newer keys, unless the content needs them. It then refuses
 // the request.
 Status adapt_to_earlier_agent(const client::Client& agent, engine::SeedRequest& request) {
-  if (agent.understands({{"op", agent::SeedPathsRequest::kOp}, {"private", true}})) return {};
+  if (client::seeds_private_entries(agent)) return {};
   TreeOptions& tree = request.tree;
   const bool has_default_cuts = std::exchange(request.keeps_id, false);
 
