@@ -21,7 +21,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr RecordKind kPathRecordKind = {
-    "record of paths", {'p', '2', 'p', 't'}, 1, "it is of another release"};
+    "record of paths", {'p', '2', 'p', 'k'}, 1, "it is of another release"};
 
 template <typename Fields>
 void signed_field(Fields& fields, auto& value) {

@@ -1,7 +1,7 @@
 // PathRecord: the published paths of a release as p2p has last seen them, and which --then command
 // has changed which of them. All of this blocks.
 //
-// FOLDER/.records/ID.paths is a checked record "p2pt" whose body is listed in path_record.cc.
+// FOLDER/.records/ID.paths is a checked record "p2pk" whose body is listed in path_record.cc.
 #pragma once
 
 #include <cstdint>
