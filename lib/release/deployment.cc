@@ -194,7 +194,7 @@ Status Deployment::begin_install() {
                             (!options_.restores && has_suspect_files(folder_, id_))))
     return fetch();
   if (goal_ == Goal::kPrefetch) return on_staged();
-  if (folder_.current() != id_) return verify();
+  if (folder_.current() != id_) return lacks_manifest() ? fetch_manifest() : verify();
 
   if (!options_.before.empty() && !options_.restores) {
     if (before == Before::kDone)
@@ -266,8 +266,41 @@ Status Deployment::inherit_sharing() {
   return stays ? tolerate_if_following(sharing.error()) : sharing.error();
 }
 
+// As after a kill at the end of the fetch. A kept release may be used without one on purpose.
+bool Deployment::lacks_manifest() const {
+  const auto kept = folder_.kept();
+  return folder_.has(id_) && !may_exist(folder_.manifest_of(id_)) && kept &&
+         std::ranges::count(*kept, id_) == 0;
+}
+
+// verify() then saves the other records, or warns if nobody had the manifest.
+Status Deployment::fetch_manifest() {
+  const Result<Supply> supply = supply_(id_);
+  if (!supply) return verify();
+
+  client::Job job = supply->backend.job_for(supply->link);
+  job.request.demand = engine::Demand::kOnRead;
+  job.request.reads = true;
+  job.request.timeout = short_timeout(options_.timeout);
+
+  const auto end = [this] {
+    const auto ended = std::move(fetch_);
+    const auto save = [id = id_, manifest = ended->manifest()](ReleasesFolder& folder) {
+      if (manifest) save_release_manifest(folder, id, *manifest);
+      return Status();
+    };
+    fail_unless(on_disk(save, [this] { return verify(); }));
+  };
+  engine::Events events{.on_waiting = events_.on_waiting};
+  events.on_open = end;
+  events.on_failed = [end](const Error&) { end(); };
+  if (events_.on_invalidate) events_.on_invalidate(id_);
+  fetch_ = job.open(loop_, job.routes(loop_, supply->backend.own_engine), std::move(events));
+  return {};
+}
+
 Status Deployment::verify() {
-  if (!folder_.has(id_)) return on_verified({});
+  if (!folder_.can_verify(id_)) return on_verified({});
   net::run_job(loop_, folder_.path(), net::Loop::Job::kLong,
                std::bind_front(check_release, folder_, id_),
                lifetime_.guard([this](const Result<ReleaseChanges>& checked) {
@@ -383,7 +416,7 @@ Status Deployment::put_back_missing() {
 
 bool Deployment::will_run_command() const {
   return !options_.command.empty() && !skipped_command_ &&
-         (folder_.current() != id_ || folder_.is_command_pending());
+         (has_fetched_ || folder_.current() != id_ || folder_.is_command_pending());
 }
 
 // The release does not change until all the data is there.
@@ -407,7 +440,7 @@ Status Deployment::on_collected(const Result<ReleaseRepair::Pointer>& repair) {
     return collect_for_use();
   }
 
-  const bool stays = folder_.current() == id_;
+  const bool stays = folder_.current() == id_ && !has_fetched_;
   if (repair) {
     repair_ = *repair;
   } else {
@@ -519,9 +552,10 @@ Status Deployment::fetch() {
   engine::Events events;
   events.on_progress = events_.on_progress;
   events.on_waiting = events_.on_waiting;
-  events.on_complete = [this](const engine::FetchProgress& progress) {
-    fail_unless(on_fetched(progress));
-  };
+  events.on_complete =
+      [this, has_added = may_exist(folder_.path_of(id_))](const engine::FetchProgress& progress) {
+        fail_unless(on_fetched(progress, has_added));
+      };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
   events.on_failed = lifetime_.guard([this](const Error& why) {
     if (fetch_) fail_unless(on_fetch_failed(why));
@@ -545,9 +579,14 @@ engine::Routes Deployment::routes_for(const client::Job& job, const Backend& bac
   return routes;
 }
 
-Status Deployment::on_fetched(const engine::FetchProgress& progress) {
+// `has_added`: the fetch has added files to a part, in which hooks may have run.
+Status Deployment::on_fetched(const engine::FetchProgress& progress, bool has_added) {
   fetched_ = std::move(fetch_);
-  const auto record = [id = id_, damaged = damaged_, manifest = fetched_->manifest(),
+  has_fetched_ = true;
+  // The fetch that makes a part whole has verified all of its files.
+  const bool keeps_records = has_added && !folder_.has(id_);
+  const auto record = [id = id_, damaged = damaged_,
+                       manifest = keeps_records ? nullptr : fetched_->manifest(),
                        before = options_.before.empty() ? Before::kUnused : Before::kPending](
                           ReleasesFolder& folder) -> Status {
     // Each retry of a hook leaves a folder.
@@ -555,16 +594,19 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress) {
       (void)remove_tree(damaged);
     // An earlier folder of this release may have left its records.
     const Status marked = folder.set_before(id, before);
-    if (manifest && folder.has(id)) record_installation(folder, id, manifest);
+    if (manifest) record_installation(folder, id, manifest);
     return marked ? remove_tree(folder.published_copy(id)) : marked;
   };
 
-  return on_disk(record, [this, progress] {
+  return on_disk(record, [this, progress, keeps_records] {
     auto handle = std::move(fetched_);
     const bool is_stored = handle->route() == engine::Route::kStore;
     if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-    if (!is_stored) return on_staged();
-    pin();
+    const auto go_on = [this, keeps_records] {
+      return keeps_records && goal_ == Goal::kInstall ? collect_for_use() : on_staged();
+    };
+    if (!is_stored) return go_on();
+    pin(go_on);
     return Status();
   });
 }
@@ -636,11 +678,11 @@ void Deployment::undo_unpinning(const std::function<void()>& then) {
 }
 
 // Not part of the request, so that a failed fetch leaves no pin behind.
-void Deployment::pin() {
-  set_pinned(id_, true, [this](const auto& pinned) {
+void Deployment::pin(std::function<Status()> then) {
+  set_pinned(id_, true, [this, then = std::move(then)](const auto& pinned) {
     if (!pinned)
       net::log_warn("cannot pin release ", id_.short_hex(), ": ", pinned.error().message);
-    fail_unless(on_staged());
+    fail_unless(then());
   });
 }
 

@@ -122,6 +122,8 @@ class Deployment {
   Status begin_install();
   Status begin_roll_back(const ContentId& bad);
   Status inherit_sharing();
+  bool lacks_manifest() const;
+  Status fetch_manifest();
   Status verify();
   ReleaseUse intended_use() const;
   Status on_verified(const ReleaseChanges& changes);
@@ -140,11 +142,11 @@ class Deployment {
   Status replace(const std::string& reason);
   Status fetch();
   engine::Routes routes_for(const client::Job& job, const Backend& backend);
-  Status on_fetched(const engine::FetchProgress& progress);
+  Status on_fetched(const engine::FetchProgress& progress, bool has_added);
   Status on_fetch_failed(const Error& why);
   Status free_space(const Error& why, const std::function<void(bool has_freed)>& done);
   void undo_unpinning(const std::function<void()>& then);
-  void pin();
+  void pin(std::function<Status()> then);
   Status on_staged();
   Status keep_current(const Status& intact);
   Status prepare_current();
@@ -191,7 +193,7 @@ class Deployment {
   std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
   std::optional<client::AgentEngine> agent_;
   bool is_only_rewritten_ = false;  // `damaged_` is usable
-  bool has_put_back_ = false;
+  bool has_put_back_ = false, has_fetched_ = false;
   bool has_tried_new_copy_ = false;
   Sharing sharing_;                       // with that of the current release
   RepairOrder to_restore_;                // as the verification has found

@@ -30,7 +30,7 @@ class HookedRelease {
   static Result<std::optional<HookedRelease>> open(const ReleasesFolder& folder,
                                                    const ContentId& id) {
     auto manifest = load_release_manifest(folder, id).value_or(nullptr);
-    if (!manifest || !folder.has(id)) return std::optional<HookedRelease>();
+    if (!manifest || !folder.can_verify(id)) return std::optional<HookedRelease>();
     P2P_ASSIGN(ReleaseTree tree, ReleaseTree::open(folder, id, *manifest));
     P2P_ASSIGN(auto record, PathRecord::load(folder, id, tree));
     return std::optional(

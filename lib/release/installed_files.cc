@@ -138,6 +138,14 @@ Bitfield InstalledFiles::chunks_with(FileChange change) const {
   return chunks;
 }
 
+Bitfield InstalledFiles::wholly_recorded_chunks() const {
+  Bitfield chunks = chunks_with(FileChange::kRecorded), others(chunks.size());
+  for (const ReleaseFile& file : files)
+    if (file.change != FileChange::kRecorded) file.mark_chunks(others);
+  chunks -= others;
+  return chunks;
+}
+
 void InstalledFiles::read_recorded_as_zeros() const {
   FileSet::Substitutes zeros;
   for (std::size_t i = 0; i < files.size(); ++i)

@@ -2,8 +2,8 @@
 // blocks.
 //
 // FOLDER/.records/ID.stamps is a HashRecord of the installed files. A file that a hook has changed,
-// removed or replaced has the inode 0 there, and counts as zeros in the hashes of its chunks. So
-// the other files in those chunks are still verified.
+// removed or replaced, or that a part lacks, has the inode 0 there, and counts as zeros in the
+// hashes of its chunks. So the other files in those chunks are still verified.
 #pragma once
 
 #include <filesystem>
@@ -85,6 +85,8 @@ struct InstalledFiles {
                                         std::optional<HashRecord> record);
 
   Bitfield chunks_with(FileChange change) const;
+  // They have nothing to verify, and may be most of a content of which a part is installed.
+  Bitfield wholly_recorded_chunks() const;
   // An archive may have modes, such as 0000, that only root can read.
   Bitfield closed_chunks() const;
   void read_recorded_as_zeros() const;

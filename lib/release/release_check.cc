@@ -188,6 +188,32 @@ struct RecordedRelease {
   InstalledFiles installed;
 };
 
+// The files that a part lacks are recorded like those that a hook has removed.
+Result<HashRecord> stamps_of_part(const fs::path& root,
+                                  const std::shared_ptr<const Manifest>& manifest) {
+  P2P_ASSIGN(InstalledFiles installed, InstalledFiles::compare(root, manifest, std::nullopt));
+  std::vector<FileStamp> stamps;
+  for (const ReleaseFile& file : installed.files) stamps.push_back(file.stamp);
+  HashRecord record{manifest->chunk_bytes, evidence_of_own_writes(stamps), manifest->chunk_hashes,
+                    manifest->cuts};
+
+  for (std::size_t i = 0; i < installed.files.size(); ++i) {
+    ReleaseFile& file = installed.files[i];
+    if (file.is_present()) continue;
+    file.change = FileChange::kRecorded;
+    record.files[i] = FileEvidence::none(manifest->entries[file.entry].size_bytes);
+  }
+
+  Bitfield mixed = installed.chunks_with(FileChange::kRecorded);
+  mixed -= installed.wholly_recorded_chunks();
+  mixed -= installed.closed_chunks();
+  installed.read_recorded_as_zeros();
+  P2P_TRY(hash_readable_chunks(
+      manifest->layout(), *installed.reader, mixed, {},
+      [&](ChunkIndex chunk, const Digest& hash) { record.chunk_hashes[chunk] = hash; }));
+  return record;
+}
+
 // The stamps come last: a release without them is verified, and then recorded again.
 Status save_first_records(const ReleasesFolder& folder, const ContentId& id,
                           const std::shared_ptr<const Manifest>& manifest) {
@@ -199,6 +225,10 @@ Status save_first_records(const ReleasesFolder& folder, const ContentId& id,
   if (paths) paths->knows_all_hooks = true;
   warn_unless(paths ? paths->save(folder, id) : paths.error());
 
+  if (!folder.has(id)) {
+    P2P_ASSIGN(const HashRecord record, stamps_of_part(folder.path_of(id), manifest));
+    return save_stamps(folder, id, record);
+  }
   P2P_ASSIGN(const auto files, FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead));
   P2P_ASSIGN(const auto stamps, files->take_stamps());
   return save_stamps(folder, id,
@@ -217,7 +247,7 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
   const Suspects suspects = load_user_suspects();
   if (suspects.empty()) return false;
-  // A partial install has no saved stamps.
+  // A part that an earlier version has installed has no saved stamps.
   const auto is_suspect = [&](const fs::path& path) {
     const auto status = stat_at(AT_FDCWD, path, {});
     return !status || (*status && suspects.contains(stamp_of(**status)));
@@ -298,6 +328,7 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
   Manifest expected = **manifest;
   Bitfield checked(expected.layout().chunk_count(), true);
   checked -= installed.closed_chunks();
+  checked -= installed.wholly_recorded_chunks();
   checked -= installed.chunks_with(FileChange::kHarmless);
   if (installed.record) expected.chunk_hashes = installed.record->chunk_hashes;
   installed.read_recorded_as_zeros();
@@ -312,8 +343,14 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
 
   if (installed.trust_within(intact)) warn_unless(save_stamps(folder, id, *installed.record));
   changes.edited = find_edited(installed, checked, bad);
-  if (record && !*record && intact.all() && !changes.edited && !changes.removed)
-    record_installation(folder, id, *manifest);
+  if (!record || *record || changes.edited || changes.removed) return changes;
+
+  // New stamps also vouch for the chunks that were left out above, such as those with bytecode.
+  Bitfield unproven(intact.size(), true);
+  unproven -= intact;
+  P2P_ASSIGN(const Bitfield proven, check_chunks(expected, *installed.reader, unproven, {}));
+  unproven -= proven;
+  if (unproven.none()) record_installation(folder, id, *manifest);
   return changes;
 }
 

@@ -97,6 +97,10 @@ bool ReleasesFolder::has(const ContentId& id) const {
   return may_exist(path_of(id)) && !(is_part && *is_part);
 }
 
+bool ReleasesFolder::can_verify(const ContentId& id) const {
+  return has(id) || (may_exist(path_of(id)) && may_exist(stamps_of(id)));
+}
+
 std::optional<ContentId> ReleasesFolder::current() const {
   std::error_code ignored;
   const fs::path target = fs::read_symlink(path_ / kCurrent, ignored);

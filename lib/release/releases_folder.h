@@ -66,6 +66,8 @@ class ReleasesFolder {
   bool exists() const;
   // False if only some files of the release were fetched.
   bool has(const ContentId& id) const;
+  // has(), or a part with records. Versions up to 0.8 saved none for a part.
+  bool can_verify(const ContentId& id) const;
   // The target of `current`, even if its files are gone.
   std::optional<ContentId> current() const;
   // The releases before the current one that are still there, oldest first.

@@ -21,6 +21,7 @@
 #include "release/release_check.h"
 #include "storage/files/folders.h"
 #include "storage/files/holes.h"
+#include "storage/files/metadata.h"
 
 namespace p2p::release {
 namespace {
@@ -40,9 +41,19 @@ Status create_folders(const fs::path& path) {
   return failure ? system_error("create", path, failure.value()) : Status();
 }
 
-// The copy is writable for its owner, since the hard links of `--copy link` are not. With
-// `keeps_owners`, it has the owners of the original. Its top has only the `allowed` bits.
-Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_owners,
+enum class Keeps { kNothing, kGroups, kOwners };
+
+// Returns whether the copy may have the group bits of the original.
+Result<bool> keep_group(const fs::path& copy, const struct stat& original) {
+  struct stat parent {};
+  if (stat(copy.parent_path().c_str(), &parent) != 0)
+    return system_error("stat", copy.parent_path(), errno);
+  return (parent.st_mode & S_ISGID) != 0 || lchown(copy.c_str(), uid_t(-1), original.st_gid) == 0;
+}
+
+// The copy is writable for its owner, since the hard links of `--copy link` are not. Its top has
+// only the `allowed` bits.
+Status copy_for_sharing(const fs::path& from, const fs::path& to, Keeps keeps,
                         mode_t allowed = ALLPERMS) {
   struct stat status {};
   if (lstat(from.c_str(), &status) != 0) return system_error("read", from, errno);
@@ -52,8 +63,8 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_own
     if (mkdir(to.c_str(), S_IRWXU) != 0) return system_error("create", to, errno);
     for (fs::directory_iterator each(from, failure), end; !failure && each != end;
          each.increment(failure))
-      P2P_TRY(copy_for_sharing(each->path(), to / each->path().filename(), keeps_owners));
-  } else if (S_ISREG(status.st_mode) && allowed != ALLPERMS) {
+      P2P_TRY(copy_for_sharing(each->path(), to / each->path().filename(), keeps));
+  } else if (S_ISREG(status.st_mode) && (allowed != ALLPERMS || keeps != Keeps::kNothing)) {
     // fs::copy() would give the file the mode of the original for a moment.
     const Opened file = try_open_following(AT_FDCWD, from);
     const int why =
@@ -64,8 +75,12 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_own
   }
   if (failure) return system_error("copy", from, failure.value());
 
-  if (keeps_owners && lchown(to.c_str(), status.st_uid, status.st_gid) != 0)
+  if (keeps == Keeps::kOwners && lchown(to.c_str(), status.st_uid, status.st_gid) != 0)
     return system_error("set the owner of", to, errno);
+  if (keeps == Keeps::kGroups) {
+    P2P_ASSIGN(const bool keeps_bits, keep_group(to, status));
+    if (!keeps_bits) status.st_mode = with_group_as_others(status.st_mode);
+  }
   if (!S_ISLNK(status.st_mode) && chmod(to.c_str(), (status.st_mode & allowed) | S_IWUSR) != 0)
     return system_error("set the mode of", to, errno);
   return {};
@@ -447,6 +462,7 @@ class SharedLinker {
              });
     };
     const fs::path copy = folder_.published_copy(id_), staged = folder_.beside(id_, "linking");
+    if (!folder_.has(id_)) return {};  // a part, which only an agent serves
     if (!manifest_ || may_exist(copy) || std::ranges::none_of(manifest_->entries, is_replaced))
       return {};
 
@@ -465,8 +481,9 @@ class SharedLinker {
     if (has_data) {
       const Fd parent(open(data.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
       P2P_TRY(remove_tree(staged));
+      const Keeps of_archive = geteuid() == 0 ? Keeps::kOwners : Keeps::kGroups;
       P2P_TRY(copy_for_sharing(release_ / path, staged,
-                               geteuid() == 0 && manifest_ && manifest_->archive,
+                               manifest_ && manifest_->archive ? of_archive : Keeps::kNothing,
                                is_in_private_folder(path) ? S_IRWXU : ALLPERMS));
       if (hands_over_)
         P2P_TRY(give_to_owner_of(folder_.shared(), path.parent_path() / kSharedCopyName));
@@ -526,7 +543,7 @@ class SharedLinker {
   const ContentId id_;
   const bool hands_over_;
   const fs::path release_ = folder_.path_of(id_);
-  // Null for a part of a release, or for another user's.
+  // Null for another user's release.
   const std::shared_ptr<const Manifest> manifest_ =
       load_release_manifest(folder_, id_).value_or(nullptr);
 };

@@ -9,6 +9,7 @@ import subprocess
 import unittest
 
 from tests.e2e.deploy.applications_test import BYTECODE, SHARED, Applications
+from tests.e2e.folders.archives import Archives, HostOf, needs_root
 from tests.e2e.upgrade.released_test import OLD, WithLastRelease
 from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import MIB, wait_release
@@ -165,6 +166,7 @@ class FollowerOfLastRelease(Kept, WithLastRelease):
         self.follower.stop()
 
         self.follower = self.web.follow(self.name, self.app, *hook, *MIGRATE)
+        self.publisher.env["P2P_CHUNKING"] = "fixed"  # as the released binary has cut it
         self.serve_name(self.build(1))
         wait_until(lambda: self.follower.error_text().count("its command was skipped, since") >= 2, "the follower has retried")
         self.assertEqual((self.version(), rendered.read_text()), (1, "2\n"))
@@ -257,6 +259,39 @@ class RepeatedHook(Kept):
             self.assertEqual(self.seen(), "1\n")
             shutil.rmtree(self.app)
 
+    def test_a_retry_in_a_part(self):
+        hook = self.then("sed -i s/$/x/ config/.env && test -e ../../go")
+        for chunking in ("files", "fixed"):
+            with self.subTest(chunking):
+                shutil.rmtree(self.app, ignore_errors=True)
+                self.links[1] = self.seed(self.build(1), "--chunking", chunking)[1]
+                for part in (("--only", "config/*"), ("--only", "config/*"), ("--only", "version")):
+                    self.assertNotIn("warning", self.deploy("release", 1, *part, *hook, code=FAILED))
+                    self.assertEqual(self.seen(), "1\n")
+                (self.app / "go").touch()
+                self.deploy("release", 1, "--only", "version", *hook)
+                self.assertEqual((self.seen(), sorted(os.listdir(self.current))), ("1\n", ["config", "version"]))
+
+    def test_a_part_that_cannot_be_restored(self):
+        seeder, self.links[1] = self.seed(self.build(1))
+        flags = ("--except", "cache/*", *self.then("echo x >config/.env && false"))
+        self.deploy("release", 1, *flags, code=FAILED)
+        seeder.stop()
+        before = self.tree()
+        self.assertIn("config/.env", self.deploy("release", 1, *flags, "--stall-timeout", "1s", code=CORRUPT))
+        self.assertEqual(self.tree(), before)
+
+    def test_a_kill_has_left_the_release_without_records(self):
+        self.links[1] = self.seed(self.build(1))[1]
+        self.deploy("release", 1)
+        subprocess.run(["rm", "-r", "current", "history", ".records"], cwd=self.app, check=True)
+
+        hook = self.then("sed -i s/$/x/ config/.env")
+        self.assertNotIn("warning", self.deploy("release", 1, *hook))
+        self.deploy("release", 2, *hook)
+        self.roll_back(*hook)
+        self.assertEqual(self.seen(), "1\n")
+
     def test_a_later_edit_of_its_output_is_moved_aside(self):
         hook = self.then("sed -i s/$/x/ config/.env")
         (self.two_releases(*hook) / "config/.env").write_text("by hand")
@@ -298,6 +333,18 @@ class EditedFiles(Kept):
         (self.two_releases(*hook) / "server").write_text("x\n")
         self.assertIn("the changes are kept", self.roll_back(*hook))
         self.assertIn("server", self.deploy("release", 1, *hook, code=CORRUPT))
+
+    def test_a_part_is_checked_too(self):
+        part = ("--except", "cache/*", "--shared", "log")
+        self.assertNotIn("warning", self.deploy("release", 1, *part))
+        (self.current / "version").unlink()
+        self.deploy("release", 1, *part)
+        self.assertEqual((self.version(), (self.current / "cache/routes").exists()), (1, False))
+
+        (self.current / "server").write_text("x\n")
+        self.assertRegex(self.deploy("release", 1, *part, code=CORRUPT), "server.*--overwrite")
+        self.deploy("release", 1, *part, "--overwrite")
+        self.assertEqual((self.current / "server").read_text(), "1\n")
 
     def test_what_is_no_edit(self):
         self.deploy("release", 1, *SHARED)
@@ -611,3 +658,20 @@ class Owners(Kept):
         self.links[1] = self.seed(self.build(1), "--archive")[1]
         self.deploy("release", 1, "--shared", "log", "--same-owner")
         self.assertEqual(self.owners(self.shared / "log"), dict.fromkeys((".", "README"), self.OTHER))
+
+
+@needs_root
+class SharedArchive(Archives):
+    def test_a_shared_path_keeps_its_group(self):
+        project, primary = 4100, 4200
+        host = HostOf(self, "web", {"user": 4001, "group": primary, "extra_groups": (project,)})
+        self.random_file("build/db/data", 100)
+        modes = {"db": 0o750, "db/data": 0o640}
+        for name, mode in modes.items():
+            os.chown(self.folder / "build" / name, 0, project)
+            (self.folder / "build" / name).chmod(mode)
+
+        host.run("deploy", host.folder / "app", "release", self.seed(self.folder / "build", "--archive")[1], "--shared", "db")
+        for name, mode in modes.items():
+            status = (host.folder / "app/shared" / name).stat()
+            self.assertEqual((status.st_gid, status.st_mode & 0o777), (project, mode))
