@@ -301,14 +301,16 @@ LinkMaker guess_link_maker(const ReleasesFolder& folder, const ContentId& id, co
   if (!has_shared_files && manifest && std::ranges::any_of(manifest->entries, is_replaced))
     return LinkMaker::kOther;
 
-  const auto switched = folder.current() == id ? folder.switch_time_ns() : std::nullopt;
   const std::int64_t linked = stamp_of(link).mtime_ns;
-  if (switched && linked > *switched)
+  // If the time of the switch is unknown, the link may have been made on either side of it.
+  const std::int64_t switched =
+      folder.current() == id ? folder.switch_time_ns().value_or(linked) : linked;
+  if (linked > switched)
     return has_shared_files && !hooks.has_then ? LinkMaker::kP2p : LinkMaker::kOther;
 
   using enum ReleasesFolder::Before;
   const bool may_be_of_before = hooks.has_before && folder.before(id).value_or(kDone) == kDone;
-  const bool may_be_of_then = hooks.has_then && (!switched || linked == *switched);
+  const bool may_be_of_then = hooks.has_then && linked == switched;
   return has_shared_files || !(may_be_of_before || may_be_of_then) ? LinkMaker::kP2p
                                                                    : LinkMaker::kUnknown;
 }

@@ -132,7 +132,7 @@ private_of() {
   local mode=refuse
   while (($# >= 2)) && [[ $1 != -- ]]; do
     if [[ $1 == --private ]]; then mode=$2; fi
-    shift 2
+    if [[ $1 == --overwrite ]]; then shift; else shift 2; fi
   done
   echo "$mode"
 }
