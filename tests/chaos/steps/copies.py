@@ -8,7 +8,7 @@ from tests.chaos.data import CONTENTS, FOLDERS, read_tree, summary, write_tree
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.updates import ENDINGS, OWN, files_at
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, check
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, check, require
 from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
@@ -85,6 +85,7 @@ def copy_a_running_job(world, host, item, update):
 
 @step(1, host=HOSTS, item=FOLDERS, text=YES_NO)
 def copy_during_a_save(world, host, item, text):
+    require(host.version == "tested")
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item])
     earlier = {"step1/state.saved": b"whole", "stale.other": b"", "last.saved": b"short, but whole"}
@@ -141,6 +142,7 @@ def copy_without_an_unreadable_file(world, host, item, overwrite):
 
 @step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
 def copy_files_of_another_group(world, host, item, overwrite):
+    require(host.version == "tested")
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item] | {"team/notes": b"for the team"})
     write_tree(root / "a", OWN)

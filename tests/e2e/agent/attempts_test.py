@@ -368,7 +368,7 @@ class OtherLimits(Attempts):
         large = self.random_file("large/file", 100).parent
         (deep := large.joinpath(*["d" * 250] * 14)).mkdir(parents=True)
         for number in range(20_000):  # 67 MiB of paths; the limit applies only to large manifests
-            os.mknod(deep / str(number))
+            os.mknod(deep / str(number), 0o644)
         _, link = self.serve_link(large)
         commands = [host.start("fetch", link, "-o", "fetched", *timeout), host.start("deploy", "deployed", "release", link, "--keep", 2, *timeout)]
         self.serve_name(large)

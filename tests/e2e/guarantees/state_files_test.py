@@ -51,7 +51,7 @@ FILES = [File(*each) for each in (  # `row` is how its row in docs/formats.md be
     ("signed record that lists", "Follower", "app/.records/{link}", STATE),
     ("signed record that lists", "Follower", "app/.records/{link}.manifest", STATE),
     ("signed record that lists", "Follower", "app/.records/{link}.stamps", DERIVED),
-    ("the state of each published path", "Follower", "app/.records/{link}.paths", DERIVED),
+    ("path record", "Follower", "app/.records/{link}.paths", DERIVED),
     ("the shared paths of a release", "Follower", "app/.records/{link}.shared", DERIVED),
     ("history of a folder", "Deployment", "app/history", STATE),
     ("newest signed record", "Publisher", "state/p2p/names/*.word", STATE),

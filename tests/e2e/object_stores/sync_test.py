@@ -191,7 +191,8 @@ class Prefixes(Synced):
 class RightBytes(Synced):
     def test_an_object_with_the_same_etag_and_another_time_is_another_object(self):
         self.start_cluster(key=True)
-        for etag, reads in (("0" * 32 + "-1", 1), (hashlib.md5(self.files["d/1.bin"]).hexdigest(), 2)):  # a mismatch is read again
+        # A mismatch is read again, and so are two other objects, to learn whether the ETags are MD5s.
+        for etag, reads in (("0" * 32 + "-1", 1), (hashlib.md5(self.files["d/1.bin"]).hexdigest(), 4)):
             self.s3.headers_of = lambda key: {"ETag": f'"{etag}"'}
             alone, first, second = self.host(), self.host(agent=True), self.host(agent=True)
             self.sync(alone)

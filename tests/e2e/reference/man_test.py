@@ -85,7 +85,7 @@ class Man(EndToEnd):
     def test_the_exit_codes_are_those_of_the_docs(self):
         table = PAGE.read_text().split("## Exit codes")[1].split("##")[0]
         rows = re.findall(r"^\| (\d+) \| (.*?) \|.*\|$", table, re.M)
-        self.assertEqual(len(rows), 14)
+        self.assertEqual(len(rows), 15)
         page = re.findall(r"^\.TP\n(\d+)\n(.*)\.$", self.plain("fetch")["EXIT STATUS"], re.M)
         self.assertEqual(page, [(code, text.replace("`", "")) for code, text in rows])
 

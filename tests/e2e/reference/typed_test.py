@@ -274,7 +274,7 @@ class Places(Typed):
             with self.subTest(socket), subprocess.Popen([BINARY, "agent", "--listen", "127.0.0.1:0", "--store", "store"], env=env,
                                                         cwd=home, stderr=subprocess.PIPE, text=True, **user) as agent:
                 try:
-                    self.assertIn(f"{home}/{socket} for this host", agent.stderr.readline())
+                    self.assertIn(f"{home}/{socket} for this host", next(line for line in agent.stderr if "closed the store" not in line))
                     status = subprocess.run([BINARY, "status"], env=env, capture_output=True, text=True, **user)
                     self.assertIn(f"{home}/store", status.stdout, status.stderr)
                 finally:

@@ -398,7 +398,9 @@ class Private(Images):
             self.assertEqual(request(holder.mirror, path, "HEAD", Authorization="Bearer x").status, 200)
         self.registry.quirk = lambda handler: handler.respond(502)
         for host in (holder, self.mirror(*opt_in, space=None)):
-            self.assertEqual(host.run("images", "fetch", APP, "--json").json_lines()[-1]["blobs"], 2)
+            refused = host.start("images", "fetch", APP)
+            self.assert_refused(refused, (UNREACHABLE, f"run: p2p images fetch {APP}@sha256:"))
+            self.assertEqual(host.run("images", "fetch", refused.error_text().split()[-1], "--json").json_lines()[-1]["blobs"], 2)
         self.assertEqual(self.get(strict, "manifests/v1").status, 502)
 
     def test_logins_of_docker_and_podman(self):
