@@ -274,7 +274,8 @@ class Playbooks(MockPrograms):
             shutil.copy(self.folder / "programs/p2p", script)
         hosts = {"plain": {}, "flags": {"p2p_shared": SHARED, "p2p_before": BEFORE}}
         self.play("release.yml", "rollback.yml", "follow.yml", hosts=hosts, p2p_folder="/app", p2p_link="x", p2p_bad="x", p2p_name_link="x")
-        calls = ((["release", "-", "--keep", "3"], ["--"]), (["rollback", "-"], []), (["follow", "-", "--keep", "3"], []))
+        calls = ((["release", "-", "--keep", "3", "--private", "refuse"], ["--"]), (["rollback", "-"], []),
+                 (["follow", "-", "--keep", "3"], []))
         self.assertEqual(self.arguments("programs"),
                          [word for head, tail in calls for flags in ([], FLAGS) for word in ("/app", *head, *flags, *tail)])
 
