@@ -1,12 +1,13 @@
 """The deploy scripts and Ansible: the flags that they pass on, short ids, the output of hooks, and hosts that are too old."""
 
 import json
+import os
 import shutil
 import subprocess
 import unittest
 
 from tests.e2e.deploy.release_test import DEPLOY, Releases
-from tests.kit.harness import FAILED, OK, USAGE
+from tests.kit.harness import BINARY, FAILED, OK, USAGE, Process
 from tests.kit.waiting import LONG_DEADLINE
 
 BEFORE = "echo \"it's 100%\" $PWD `id` \\ &\nwait"
@@ -222,9 +223,39 @@ class Playbooks(MockPrograms):
     def test_private_files_need_p2p_private(self):
         (self.version(0)[0] / "number").chmod(0o600)
         link = self.seed(self.folder / "v0")[1]
-        self.assertIn("--private keep", self.play("release.yml", code=HOST_FAILED, p2p_link=link))
+        self.assertIn("-e p2p_private=keep", self.play("release.yml", code=HOST_FAILED, p2p_link=link))
         self.play("release.yml", p2p_link=link, p2p_private="keep")
         self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o600)
+
+    def join(self, *wrapper):
+        """Joins this machine to a cluster, and starts its agent through `wrapper`."""
+        (config := self.folder / "config/p2p").mkdir(parents=True)
+        self.assertEqual(self.run_p2p("keygen", "-o", key := config / "cluster.key").wait(), OK)
+        tracker = self.tracker("--cluster-key", key)[1]
+        (config / "agent.toml").write_text(f'[agent]\ncluster-key = "{key}"\ntracker = ["{tracker}"]\n')
+        (config / "joined").touch()
+
+        del self.env["P2P_NO_AGENT"]
+        self.env |= {"P2P_AGENT": str(self.folder / "sock"), "XDG_CONFIG_HOME": str(config.parent)}
+        agent = Process([*wrapper, BINARY, "agent", "--config", config / "agent.toml", "--store", "store", "--socket", "sock",
+                         "--listen", "127.0.0.1:0"], self.env, self.folder, executable="env", called="env")
+        self.addCleanup(agent.stop)
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can make a file of another user")
+    def test_a_path_that_the_agent_cannot_read_is_released(self):
+        secret = self.random_file("build/.env", 100)
+        secret.chmod(0o600)
+        os.chown(secret, 2001, 2001)
+        self.join("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+
+        said = self.play("release.yml", "-e", f"p2p_path={secret.parent}", code=HOST_FAILED)
+        self.assertIn("-e p2p_private=keep", said)
+        self.assertNotIn("--private", said)
+        for private, mode in (("keep", 0o600), ("open", 0o644)):
+            self.play("release.yml", "-e", f"p2p_path={secret.parent}", "-e", f"p2p_private={private}")
+            self.assert_same(secret, self.app / "current/.env")
+            self.assertEqual((self.app / "current/.env").stat().st_mode & 0o777, mode)
 
     def test_the_version_check_passes_a_host_without_p2p(self):
         (self.playbooks / "check.yml").write_text(json.dumps([{

@@ -4,9 +4,9 @@
 #   ansible-playbook -i inventory.ini release.yml -e p2p_folder=/srv/app -e p2p_link='p2p://...'
 #
 # p2p_link may also be the id of a release that the hosts have kept, or its first 8 or more digits.
-# p2p_path is on the first publisher, or on this machine if there is none. The agent there seeds it, so the user p2p must be able
-# to read it, and your login must be in the group p2p, which can read all of the store.
-# A release with files that other users cannot read is refused. Set p2p_private to keep or open, where the message says --private.
+# p2p_path is on the first publisher, or on this machine if there is none. The agent there seeds it, in place if the user p2p
+# can read it, and otherwise from a pinned copy in its store. Your login must be in the group p2p, which can read all of the store.
+# A release with files that other users cannot read is refused, unless p2p_private is keep or open.
 # A failed host does not stop the others. Run the playbook again for hosts
 # that were down.
 

@@ -3,17 +3,36 @@
 - name: Check the installed version
   ansible.builtin.import_tasks: version.yml
 
+# Without --agent, `p2p seed` would serve files that the agent cannot read from its own process, and never end. With it, they are
+# copied into the store. An agent at another default socket is this user's own, and can read the same files.
 - name: Check that the agent is running
-  ansible.builtin.command: p2p status
+  ansible.builtin.shell: |
+    socket=${P2P_AGENT:-/run/p2p/agent.sock}
+    if p2p status --agent "$socket" >/dev/null 2>&1; then echo "--agent=$socket"; else p2p status >/dev/null; fi
+  register: p2p_agent_flag
   changed_when: false
 
 - name: Seed p2p_path
   ansible.builtin.command:
-    argv: [p2p, seed, "{{ p2p_path }}"]
+    argv: "{{ ['p2p', 'seed', p2p_path] + p2p_agent_flag.stdout_lines | default([]) }}"
   environment:
     P2P_SEED_PRIVATE: "{{ p2p_private }}"
   register: p2p_published
   changed_when: false
+  failed_when: false
+
+- name: Report why p2p_path cannot be seeded
+  ansible.builtin.fail:
+    # p2p's advice names flags, which a playbook does not take.
+    msg: "{{ p2p_published.stderr | default('', true) | replace('--private ', '-e p2p_private=')
+      | regex_replace('pass --no-agent [^.]*', 'move the build out of /tmp, which the service cannot see')
+      or p2p_published.msg }}"
+  when: p2p_published.rc | default(0) != 0
+
+- name: Show the messages of the seeder
+  ansible.builtin.import_tasks: messages.yml
+  vars:
+    p2p_stderr: "{{ p2p_published.stderr_lines | default([]) }}"
 
 - name: Print the link, for hosts that fetch it later
   ansible.builtin.debug:

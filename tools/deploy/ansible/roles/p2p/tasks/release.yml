@@ -21,6 +21,13 @@
   vars:
     ansible_no_target_syslog: true # keeps the link out of the log
   changed_when: (p2p_released.stdout_lines | last | default('')).startswith('released')
+  failed_when: p2p_released.rc | default(1) not in [0, 2]
+
+- name: Report why the release is refused
+  ansible.builtin.fail:
+    # Only a seeder can open private files, so the advice of --private open stays.
+    msg: "{{ p2p_released.stderr | replace('--private keep', '-e p2p_private=keep') or p2p_released.msg }}"
+  when: p2p_released.rc | default(0) == 2
 
 - name: Show the messages of the release
   ansible.builtin.import_tasks: messages.yml
