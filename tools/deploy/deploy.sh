@@ -175,7 +175,7 @@ install() {
 
 # release and rollback FOLDER VERSION ...
 on_versions() {
-  local command=$1 folder=${2:-} version=${3:-} link private
+  local command=$1 folder=${2:-} version=${3:-} link private names
   private=$(private_of "${@:4}")
   [[ $private =~ ^(keep|open|refuse)$ ]] || usage "--private takes keep or open"
   [[ -n $folder && -n $version ]] || usage "$command: a folder on the hosts and a link, path or id are required"
@@ -185,6 +185,10 @@ on_versions() {
     if [[ $command == rollback ]]; then
       link=$(ids_of "$version") || die "cannot inspect '$version' (see above)"
     else
+      # Usually the result of a failed build. For a file, ls prints its name.
+      if names=$(ls -A -- "$version") && [[ -z $names ]]; then
+        die "'$version' is empty; refusing to deploy an empty release. Check that the build has succeeded, and pass its folder"
+      fi
       link=$(link_of "$version" "$private") || die "cannot seed '$version' (see above)"
       echo "link: $link"
     fi

@@ -103,6 +103,16 @@ class Scripts(MockPrograms):
         self.deploy("release", folder, "--private", "open")
         self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o644)
 
+    def test_an_empty_build_is_refused(self):
+        (build := self.folder / "build").mkdir()
+        (self.folder / "latest").symlink_to(build)
+        for path in (build, "latest"):
+            self.assertIn("is empty; refusing", self.deploy("release", path, code=USAGE))
+        self.assertFalse(self.app.exists())
+
+        (build / ".hidden").touch()
+        self.deploy("release", build)
+
     def test_a_rollback_by_path_finds_a_release_with_fixed_chunks(self):
         self.deploy("release", self.version(0)[1])
         folder = self.version(1)[0]
@@ -256,6 +266,11 @@ class Playbooks(MockPrograms):
             self.play("release.yml", "-e", f"p2p_path={secret.parent}", "-e", f"p2p_private={private}")
             self.assert_same(secret, self.app / "current/.env")
             self.assertEqual((self.app / "current/.env").stat().st_mode & 0o777, mode)
+
+    def test_an_empty_build_is_refused(self):
+        (build := self.folder / "build").mkdir()
+        self.assertIn("is empty; refusing", self.play("release.yml", "-e", f"p2p_path={build}", code=HOST_FAILED))
+        self.assertFalse(self.installed.exists() or self.app.exists())
 
     def test_the_version_check_passes_a_host_without_p2p(self):
         (self.playbooks / "check.yml").write_text(json.dumps([{

@@ -3,6 +3,18 @@
 - name: Check the installed version
   ansible.builtin.import_tasks: version.yml
 
+- name: List p2p_path
+  ansible.builtin.command:
+    argv: [ls, -A, --, "{{ p2p_path }}"] # for a file, it prints the name
+  register: p2p_listed
+  check_mode: false
+  changed_when: false
+
+- name: Refuse an empty build
+  ansible.builtin.fail:
+    msg: "{{ p2p_path }} is empty; refusing to deploy an empty release. Check that the build has succeeded, and set p2p_path to its folder"
+  when: not p2p_listed.stdout
+
 # Without --agent, `p2p seed` would serve files that the agent cannot read from its own process, and never end. With it, they are
 # copied into the store. An agent at another default socket is this user's own, and can read the same files.
 - name: Check that the agent is running
