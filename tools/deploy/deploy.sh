@@ -20,7 +20,7 @@
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #
 # Prints one line per host. Commands are idempotent: to retry failed hosts, run the command again. Exit code 0: all hosts
-# succeeded; 1: some failed, and the last line lists them; 2: usage error.
+# succeeded; 1: some failed, and the last line lists them; 2: usage error, or no host has the id to roll back.
 # The hosts' warnings and errors go to stderr. With --before or --then, so do all their messages and the output of these hooks.
 #
 # Environment: P2P_SSH, the ssh command (ssh -o BatchMode=yes -o ConnectTimeout=10);
@@ -76,7 +76,7 @@ one_host() {
     e=$?; rm -f "${d:?}"/*; rmdir "$d"; exit $e' <"$work/bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
   if ((status == 0)) && [[ -s $work/told/$host ]]; then
     show_stderr "$host" "$work/said/$host" "$shown"
-    sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
+    sed "/^unknown /d; s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
   else
     show_stderr "$host" "$work/said/$host"
@@ -199,6 +199,9 @@ on_versions() {
   fi
   bundle release.sh "$link"
   all_hosts "$folder" "$command" - --private "$private" "${@:4}"
+  if [[ $command == rollback && -z $(grep -rL '^unknown ' "$WORK/told") ]]; then
+    die "no host has a release $link, so nothing was rolled back; take the id from \`deploy.sh HOSTS status $folder\`"
+  fi
 }
 
 status() {

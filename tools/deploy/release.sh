@@ -13,7 +13,7 @@
 #   BAD may also be several whole ids, separated by commas, of which the current one counts.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
-# of `p2p fetch`.
+# of `p2p fetch`. Before that line, a rollback prints "unknown BAD" if BAD is an id and the host has no such release.
 set -eu
 
 die() {
@@ -29,6 +29,13 @@ is_short_id() {
 
 is_id_list() {
   case $1 in *[!0-9a-f,]*) return 1 ;; *,*) return 0 ;; *) return 1 ;; esac
+}
+
+# A release that was rolled back stays in the folder until the next deployment, so a repeated rollback still finds it.
+is_unknown_id() {
+  case $link in '' | *[!0-9a-f]*) return 1 ;; esac
+  set -- "$folder/releases/$link"*
+  [ ! -e "$1" ]
 }
 
 # Expands the short id in $link, or picks one of its ids. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
@@ -100,6 +107,7 @@ p2p=$(command -v p2p) || die 1 "p2p is not installed"
 case $("$p2p" --version) in
   'p2p 0.'[1-7].*) die 1 "$p2p is a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its scripts, and only then to a later version" ;;
 esac
+if [ "$action" = rollback ] && is_unknown_id; then echo "unknown $link"; fi
 if [ "$action" = rollback ] && { is_short_id "$link" || is_id_list "$link"; }; then expand_bad_id; fi
 
 case $action in

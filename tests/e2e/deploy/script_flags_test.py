@@ -58,11 +58,25 @@ class Scripts(MockPrograms):
 
     def test_a_rollback_takes_the_short_id_of_the_summary(self):
         good, bad = (self.deploy("release", self.version(number)[1]).splitlines()[-1].split()[1].rstrip(":") for number in range(2))
-        for other in (good, "0123456789ab"):
-            self.assertIn(f"unchanged {bad}: 1 of 1", self.deploy("rollback", other))
+        self.assertIn(f"unchanged {bad}: 1 of 1", self.deploy("rollback", good))
+        for mistyped in ("0123456789ab", "0123" * 16):
+            self.assertIn(f"no host has a release {mistyped}", self.deploy("rollback", mistyped, code=USAGE))
         self.deploy("rollback", bad[:7], code=USAGE)
         self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
         self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
+
+    def test_a_rollback_passes_a_host_that_never_had_the_release(self):
+        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        self.deploy("release", first)
+        shutil.copytree(self.app, self.folder / "behind", symlinks=True)
+        self.deploy("release", second)
+
+        (self.folder / "hosts").write_text("app\nbehind\n")
+        self.program("programs/ssh-here", f'exec sh -c "$(printf %s "$2" | sed "s,{self.app},{self.folder}/$1,")"')
+        for outcome in ("rolled back to", "unchanged"):
+            said = self.deploy("rollback", new)
+            self.assertCountEqual([line for line in said.splitlines() if not line.endswith("of 2")],
+                                  [f"app: {outcome} {old}", f"behind: unchanged {old}"])
 
     def test_a_release_takes_the_id_of_a_kept_release(self):
         (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
@@ -271,6 +285,17 @@ class Playbooks(MockPrograms):
         (build := self.folder / "build").mkdir()
         self.assertIn("is empty; refusing", self.play("release.yml", "-e", f"p2p_path={build}", code=HOST_FAILED))
         self.assertFalse(self.installed.exists() or self.app.exists())
+
+    def test_a_rollback_fails_only_if_no_host_has_the_id(self):
+        (_, first, _), (_, second, new) = (self.version(number) for number in range(2))
+        self.release("release", first)
+        shutil.copytree(self.app, self.folder / "behind", symlinks=True)
+        self.release("release", second)
+
+        hosts = {"behind": {"p2p_folder": str(self.folder / "behind")}, "web-1": {}}
+        self.assertIn("no host has a release", self.play("rollback.yml", hosts=hosts, code=HOST_FAILED, p2p_bad="0123456789ab"))
+        self.play("rollback.yml", hosts=hosts, p2p_bad=new)
+        self.assertEqual(self.current(), "0")
 
     def test_the_version_check_passes_a_host_without_p2p(self):
         (self.playbooks / "check.yml").write_text(json.dumps([{

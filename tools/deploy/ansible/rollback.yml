@@ -13,3 +13,11 @@
       ansible.builtin.import_role:
         name: p2p
         tasks_from: rollback
+
+    - name: Refuse an id that no host has
+      ansible.builtin.fail:
+        msg: "no host has a release {{ p2p_bad }}, so nothing was rolled back; take the id from `p2p deploy {{ p2p_folder }} status`"
+      run_once: true
+      when: >-
+        ansible_play_hosts_all | map('extract', hostvars) | map(attribute='p2p_rolled_back.stdout', default='')
+        | reject('match', 'unknown ') | list | length == 0
