@@ -199,7 +199,7 @@ on_versions() {
   fi
   bundle release.sh "$link"
   all_hosts "$folder" "$command" - --private "$private" "${@:4}"
-  if [[ $command == rollback && -z $(grep -rL '^unknown ' "$WORK/told") ]]; then
+  if [[ $command == rollback ]] && (($(grep -rl '^unknown ' "$WORK/told" | wc -l) == ${#HOSTS[@]})); then
     die "no host has a release $link, so nothing was rolled back; take the id from \`deploy.sh HOSTS status $folder\`"
   fi
 }
