@@ -263,7 +263,7 @@ class Playbooks(MockPrograms):
         self.env |= {"P2P_AGENT": str(self.folder / "sock"), "XDG_CONFIG_HOME": str(config.parent)}
         agent = Process([*wrapper, BINARY, "agent", "--config", config / "agent.toml", "--store", "store", "--socket", "sock",
                          "--listen", "127.0.0.1:0"], self.env, self.folder, executable="env", called="env")
-        self.addCleanup(agent.stop)
+        self.addCleanup(agent.close)
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
 
     @unittest.skipUnless(os.geteuid() == 0, "only root can make a file of another user")
@@ -277,9 +277,10 @@ class Playbooks(MockPrograms):
         self.assertIn("-e p2p_private=keep", said)
         self.assertNotIn("--private", said)
         for private, mode in (("keep", 0o600), ("open", 0o644)):
-            self.play("release.yml", "-e", f"p2p_path={secret.parent}", "-e", f"p2p_private={private}")
+            said = self.play("release.yml", "-e", f"p2p_path={secret.parent}", "-e", f"p2p_private={private}")
             self.assert_same(secret, self.app / "current/.env")
             self.assertEqual((self.app / "current/.env").stat().st_mode & 0o777, mode)
+        self.assertIn("store still pins 1 earlier version", said)
 
     def test_an_empty_build_is_refused(self):
         (build := self.folder / "build").mkdir()
