@@ -20,7 +20,7 @@
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #
 # Prints one line per host. Commands are idempotent: to retry failed hosts, run the command again. Exit code 0: all hosts
-# succeeded; 1: some failed, and the last line lists them; 2: usage error.
+# succeeded; 1: some failed, and the last line lists them; 2: usage error, or no host has the id to roll back.
 # The hosts' warnings and errors go to stderr. With --before or --then, so do all their messages and the output of these hooks.
 #
 # Environment: P2P_SSH, the ssh command (ssh -o BatchMode=yes -o ConnectTimeout=10);
@@ -76,7 +76,7 @@ one_host() {
     e=$?; rm -f "${d:?}"/*; rmdir "$d"; exit $e' <"$work/bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
   if ((status == 0)) && [[ -s $work/told/$host ]]; then
     show_stderr "$host" "$work/said/$host" "$shown"
-    sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
+    sed "/^unknown /d; s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
   else
     show_stderr "$host" "$work/said/$host"
@@ -175,7 +175,7 @@ install() {
 
 # release and rollback FOLDER VERSION ...
 on_versions() {
-  local command=$1 folder=${2:-} version=${3:-} link private
+  local command=$1 folder=${2:-} version=${3:-} link private names
   private=$(private_of "${@:4}")
   [[ $private =~ ^(keep|open|refuse)$ ]] || usage "--private takes keep or open"
   [[ -n $folder && -n $version ]] || usage "$command: a folder on the hosts and a link, path or id are required"
@@ -185,6 +185,10 @@ on_versions() {
     if [[ $command == rollback ]]; then
       link=$(ids_of "$version") || die "cannot inspect '$version' (see above)"
     else
+      # Usually the result of a failed build. For a file, ls prints its name.
+      if names=$(ls -A -- "$version") && [[ -z $names ]]; then
+        die "'$version' is empty; refusing to deploy an empty release. Check that the build has succeeded, and pass its folder"
+      fi
       link=$(link_of "$version" "$private") || die "cannot seed '$version' (see above)"
       echo "link: $link"
     fi
@@ -195,6 +199,9 @@ on_versions() {
   fi
   bundle release.sh "$link"
   all_hosts "$folder" "$command" - --private "$private" "${@:4}"
+  if [[ $command == rollback ]] && (($(grep -rl '^unknown ' "$WORK/told" | wc -l) == ${#HOSTS[@]})); then
+    die "no host has a release $link, so nothing was rolled back; take the id from \`deploy.sh HOSTS status $folder\`"
+  fi
 }
 
 status() {

@@ -1,12 +1,13 @@
 """The deploy scripts and Ansible: the flags that they pass on, short ids, the output of hooks, and hosts that are too old."""
 
 import json
+import os
 import shutil
 import subprocess
 import unittest
 
 from tests.e2e.deploy.release_test import DEPLOY, Releases
-from tests.kit.harness import FAILED, OK, USAGE
+from tests.kit.harness import BINARY, FAILED, OK, USAGE, Process
 from tests.kit.waiting import LONG_DEADLINE
 
 BEFORE = "echo \"it's 100%\" $PWD `id` \\ &\nwait"
@@ -57,11 +58,25 @@ class Scripts(MockPrograms):
 
     def test_a_rollback_takes_the_short_id_of_the_summary(self):
         good, bad = (self.deploy("release", self.version(number)[1]).splitlines()[-1].split()[1].rstrip(":") for number in range(2))
-        for other in (good, "0123456789ab"):
-            self.assertIn(f"unchanged {bad}: 1 of 1", self.deploy("rollback", other))
+        self.assertIn(f"unchanged {bad}: 1 of 1", self.deploy("rollback", good))
+        for mistyped in ("0123456789ab", "0123" * 16):
+            self.assertIn(f"no host has a release {mistyped}", self.deploy("rollback", mistyped, code=USAGE))
         self.deploy("rollback", bad[:7], code=USAGE)
         self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
         self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
+
+    def test_a_rollback_passes_a_host_that_never_had_the_release(self):
+        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        self.deploy("release", first)
+        shutil.copytree(self.app, self.folder / "behind", symlinks=True)
+        self.deploy("release", second)
+
+        (self.folder / "hosts").write_text("app\nbehind\n")
+        self.program("programs/ssh-here", f'exec sh -c "$(printf %s "$2" | sed "s,{self.app},{self.folder}/$1,")"')
+        for outcome in ("rolled back to", "unchanged"):
+            said = self.deploy("rollback", new)
+            self.assertCountEqual([line for line in said.splitlines() if not line.endswith("of 2")],
+                                  [f"app: {outcome} {old}", f"behind: unchanged {old}"])
 
     def test_a_release_takes_the_id_of_a_kept_release(self):
         (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
@@ -101,6 +116,16 @@ class Scripts(MockPrograms):
         self.assertIn("rolled back", self.deploy("rollback", folder))
         self.deploy("release", folder, "--private", "open")
         self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o644)
+
+    def test_an_empty_build_is_refused(self):
+        (build := self.folder / "build").mkdir()
+        (self.folder / "latest").symlink_to(build)
+        for path in (build, "latest"):
+            self.assertIn("is empty; refusing", self.deploy("release", path, code=USAGE))
+        self.assertFalse(self.app.exists())
+
+        (build / ".hidden").touch()
+        self.deploy("release", build)
 
     def test_a_rollback_by_path_finds_a_release_with_fixed_chunks(self):
         self.deploy("release", self.version(0)[1])
@@ -222,9 +247,56 @@ class Playbooks(MockPrograms):
     def test_private_files_need_p2p_private(self):
         (self.version(0)[0] / "number").chmod(0o600)
         link = self.seed(self.folder / "v0")[1]
-        self.assertIn("--private keep", self.play("release.yml", code=HOST_FAILED, p2p_link=link))
+        self.assertIn("-e p2p_private=keep", self.play("release.yml", code=HOST_FAILED, p2p_link=link))
         self.play("release.yml", p2p_link=link, p2p_private="keep")
         self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o600)
+
+    def join(self, *wrapper):
+        """Joins this machine to a cluster, and starts its agent through `wrapper`."""
+        (config := self.folder / "config/p2p").mkdir(parents=True)
+        self.assertEqual(self.run_p2p("keygen", "-o", key := config / "cluster.key").wait(), OK)
+        tracker = self.tracker("--cluster-key", key)[1]
+        (config / "agent.toml").write_text(f'[agent]\ncluster-key = "{key}"\ntracker = ["{tracker}"]\n')
+        (config / "joined").touch()
+
+        del self.env["P2P_NO_AGENT"]
+        self.env |= {"P2P_AGENT": str(self.folder / "sock"), "XDG_CONFIG_HOME": str(config.parent)}
+        agent = Process([*wrapper, BINARY, "agent", "--config", config / "agent.toml", "--store", "store", "--socket", "sock",
+                         "--listen", "127.0.0.1:0"], self.env, self.folder, executable="env", called="env")
+        self.addCleanup(agent.close)
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can make a file of another user")
+    def test_a_path_that_the_agent_cannot_read_is_released(self):
+        secret = self.random_file("build/.env", 100)
+        secret.chmod(0o600)
+        os.chown(secret, 2001, 2001)
+        self.join("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+
+        said = self.play("release.yml", "-e", f"p2p_path={secret.parent}", code=HOST_FAILED)
+        self.assertIn("-e p2p_private=keep", said)
+        self.assertNotIn("--private", said)
+        for private, mode in (("keep", 0o600), ("open", 0o644)):
+            said = self.play("release.yml", "-e", f"p2p_path={secret.parent}", "-e", f"p2p_private={private}")
+            self.assert_same(secret, self.app / "current/.env")
+            self.assertEqual((self.app / "current/.env").stat().st_mode & 0o777, mode)
+        self.assertIn("store still pins 1 earlier version", said)
+
+    def test_an_empty_build_is_refused(self):
+        (build := self.folder / "build").mkdir()
+        self.assertIn("is empty; refusing", self.play("release.yml", "-e", f"p2p_path={build}", code=HOST_FAILED))
+        self.assertFalse(self.installed.exists() or self.app.exists())
+
+    def test_a_rollback_fails_only_if_no_host_has_the_id(self):
+        (_, first, _), (_, second, new) = (self.version(number) for number in range(2))
+        self.release("release", first)
+        shutil.copytree(self.app, self.folder / "behind", symlinks=True)
+        self.release("release", second)
+
+        hosts = {"behind": {"p2p_folder": str(self.folder / "behind")}, "web-1": {}}
+        self.assertIn("no host has a release", self.play("rollback.yml", hosts=hosts, code=HOST_FAILED, p2p_bad="0123456789ab"))
+        self.play("rollback.yml", hosts=hosts, p2p_bad=new)
+        self.assertEqual(self.current(), "0")
 
     def test_the_version_check_passes_a_host_without_p2p(self):
         (self.playbooks / "check.yml").write_text(json.dumps([{
@@ -274,7 +346,8 @@ class Playbooks(MockPrograms):
             shutil.copy(self.folder / "programs/p2p", script)
         hosts = {"plain": {}, "flags": {"p2p_shared": SHARED, "p2p_before": BEFORE}}
         self.play("release.yml", "rollback.yml", "follow.yml", hosts=hosts, p2p_folder="/app", p2p_link="x", p2p_bad="x", p2p_name_link="x")
-        calls = ((["release", "-", "--keep", "3"], ["--"]), (["rollback", "-"], []), (["follow", "-", "--keep", "3"], []))
+        calls = ((["release", "-", "--keep", "3", "--private", "refuse"], ["--"]), (["rollback", "-"], []),
+                 (["follow", "-", "--keep", "3"], []))
         self.assertEqual(self.arguments("programs"),
                          [word for head, tail in calls for flags in ([], FLAGS) for word in ("/app", *head, *flags, *tail)])
 
