@@ -241,16 +241,27 @@ Status Deployment::prepare_current() {
 }
 
 Status Deployment::begin_roll_back(const ContentId& bad) {
-  if (folder_.current() != bad) {
-    finish(Outcome::kUnchanged);
-    return {};
-  }
+  if (folder_.current() != bad) return resume_roll_back(bad);
   P2P_ASSIGN(const std::vector<ContentId> previous, folder_.previous());
   if (previous.empty()) return switch_current();  // it has the error
   id_ = previous.back();
   replaced_ = bad;
   P2P_TRY(inherit_sharing());
   return verify();
+}
+
+// `bad` need not be the release that was left: a script cannot expand a short id that is not
+// current.
+Status Deployment::resume_roll_back(const ContentId& bad) {
+  const std::optional<ContentId> current = folder_.current();
+  if (!current || options_.command.empty() || !folder_.is_rollback_pending()) {
+    finish(Outcome::kUnchanged);
+    return {};
+  }
+  id_ = *current;
+  if (folder_.has(bad)) replaced_ = bad;
+  P2P_TRY(inherit_sharing());
+  return collect_for_use();
 }
 
 Status Deployment::inherit_sharing() {

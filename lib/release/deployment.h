@@ -99,7 +99,7 @@ class Deployment {
   void install(const ContentId& id, FindSupply supply);
   void install(const Link& link);
   void prefetch(const Link& link);
-  // Changes nothing unless `bad` is current.
+  // Unless `bad` is current, it only retries the command of a rollback that has yet to succeed.
   void roll_back(const ContentId& bad, FindSupply supply);
 
   void resume();
@@ -121,6 +121,7 @@ class Deployment {
   Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
   Status begin_install();
   Status begin_roll_back(const ContentId& bad);
+  Status resume_roll_back(const ContentId& bad);
   Status inherit_sharing();
   bool lacks_manifest() const;
   Status fetch_manifest();

@@ -32,6 +32,7 @@ constexpr const char* kCurrent = "current";
 constexpr const char* kNextCurrent = ".current.next";
 constexpr const char* kHistory = "history";
 constexpr const char* kCommandPending = ".then-pending";
+constexpr const char* kRollbackPending = ".then-rollback";
 // If a crash has left two of them, the first counts.
 constexpr std::pair<ReleasesFolder::Before, const char*> kBeforeMarkers[] = {
     {ReleasesFolder::Before::kStarted, "before-started"},
@@ -130,6 +131,10 @@ Result<std::vector<ContentId>> ReleasesFolder::kept() const {
 
 bool ReleasesFolder::is_command_pending() const { return may_exist(path_ / kCommandPending); }
 
+bool ReleasesFolder::is_rollback_pending() const {
+  return is_command_pending() && may_exist(path_ / kRollbackPending);
+}
+
 std::optional<std::int64_t> ReleasesFolder::switch_time_ns() const {
   struct stat status {};
   if (stat((path_ / kHistory).c_str(), &status) != 0) return std::nullopt;
@@ -190,7 +195,7 @@ Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has
     net::log_warn("p2p has not installed ", other.string(),
                   ", and neither deletes it nor rolls back to it; to return to it, point ",
                   (path_ / kCurrent).string(), " there");
-  return commit(history, has_command);
+  return commit(history, has_command, false);
 }
 
 Status ReleasesFolder::roll_back(bool has_command) {
@@ -198,10 +203,17 @@ Status ReleasesFolder::roll_back(bool has_command) {
   if (history.empty())
     return io_error(Cause::kNotFound,
                     "no previous release to roll back to in " + releases().string());
-  return commit(history, has_command);
+  return commit(history, has_command, true);
 }
 
-Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command) {
+// A full disk may have no inode for a marker.
+Status ReleasesFolder::mark(const char* name) {
+  const Status marked = touch(path_ / name);
+  return marked || link((path_ / kLock).c_str(), (path_ / name).c_str()) == 0 ? Status() : marked;
+}
+
+Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command,
+                              bool is_rollback) {
   std::string text;
   for (const ContentId& id : history) absl::StrAppend(&text, id.hex(), "\n");
   const Status saved =
@@ -214,10 +226,9 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
       return saved;
     net::log_warn("the disk is full, so the releases after this one will not be kept");
   }
-  // A full disk may have no inode for the marker or the link.
-  const Status marked = has_command ? touch(path_ / kCommandPending) : Status();
-  if (!marked && link((path_ / kLock).c_str(), (path_ / kCommandPending).c_str()) != 0)
-    return marked;
+  if (has_command) P2P_TRY(mark(kCommandPending));
+  P2P_TRY(has_command && is_rollback ? mark(kRollbackPending)
+                                     : remove_file(path_ / kRollbackPending));
   const fs::path next = path_ / kNextCurrent;
   P2P_TRY(point_at(next, history.back()));
   // The release, the marker and the new link must reach the disk before the switch does.
@@ -231,7 +242,10 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   return sync_parent_folder(next);
 }
 
-Status ReleasesFolder::mark_command_done() { return remove_file(path_ / kCommandPending); }
+Status ReleasesFolder::mark_command_done() {
+  P2P_TRY(remove_file(path_ / kCommandPending));
+  return remove_file(path_ / kRollbackPending);
+}
 
 Result<std::set<ContentId>> ReleasesFolder::obsolete() const {
   P2P_ASSIGN(const Entries entries, list_entries(releases()));

@@ -8,6 +8,7 @@
 //   .records/       ID.manifest and ID.stamps verify a release, ID.paths has the changes of its
 //                   hooks, and ID.shared its shared paths; see also ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
+//   .then-rollback  exists with it if that switch was a rollback
 //   .lock           flock()ed during a change
 //
 // The history is written before the switch. After a crash it may therefore end in an id that never
@@ -75,6 +76,7 @@ class ReleasesFolder {
   // previous(), then the current release if it is there.
   Result<std::vector<ContentId>> kept() const;
   bool is_command_pending() const;
+  bool is_rollback_pending() const;
   // A time of the file system just before the last switch. Nothing if the folder was copied since,
   // so that the times of its entries tell no order.
   std::optional<std::int64_t> switch_time_ns() const;
@@ -108,7 +110,8 @@ class ReleasesFolder {
 
  private:
   std::filesystem::path releases() const { return path_ / "releases"; }
-  Status commit(const std::vector<ContentId>& history, bool has_command);
+  Status mark(const char* name);
+  Status commit(const std::vector<ContentId>& history, bool has_command, bool is_rollback);
 
   std::filesystem::path path_;
 };

@@ -328,7 +328,7 @@ void add_deploy(CommandSpec& app, Run& run) {
   // P2P_THEN and P2P_KEEP are meant for the host's follower.
   add_own_option(
       *command, "--then COMMAND", &options->then,
-      "Shell command to run after the switch; if it fails, repeat the release to retry it");
+      "Shell command to run after the switch; if it fails, repeat the command to retry it");
   add_own_option(*command, "--keep", &options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, UINT_MAX);
