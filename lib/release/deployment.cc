@@ -228,7 +228,7 @@ Status Deployment::prepare_current() {
     P2P_TRY(tolerate_if_following(linked));
     if (skipped_command_) return run_command();
     if (!will_run_command()) {
-      restore_pins([this] { finish(Outcome::kUnchanged); });
+      restore_pins([this] { finish(repairs_current_ ? Outcome::kSwitched : Outcome::kUnchanged); });
       return {};
     }
 
@@ -410,6 +410,7 @@ Status Deployment::put_back_missing() {
   const auto then = [this](const Result<ReleaseRepair::Pointer>& repair) -> Status {
     if (repair) {
       repair_ = *repair;
+      repairs_current_ |= repair_ && folder_.current() == id_;
       return apply_repair([this] {
         repair_.reset();
         return verify();
@@ -427,7 +428,8 @@ Status Deployment::put_back_missing() {
 
 bool Deployment::will_run_command() const {
   return !options_.command.empty() && !skipped_command_ &&
-         (has_fetched_ || folder_.current() != id_ || folder_.is_command_pending());
+         (has_fetched_ || repairs_current_ || folder_.current() != id_ ||
+          folder_.is_command_pending());
 }
 
 // The release does not change until all the data is there.
@@ -452,6 +454,11 @@ Status Deployment::on_collected(const Result<ReleaseRepair::Pointer>& repair) {
   }
 
   const bool stays = folder_.current() == id_ && !has_fetched_;
+  if (stays && repair && *repair && (*repair)->has_changes()) {
+    const bool has_planned_command = will_run_command();
+    repairs_current_ = true;
+    if (!has_planned_command && will_run_command()) return collect_for_use();
+  }
   if (repair) {
     repair_ = *repair;
   } else {
@@ -519,13 +526,17 @@ Status Deployment::fetch_for(const ReleaseRepair::Pointer& repair, Duration time
 Status Deployment::apply_repair(std::function<Status()> then) {
   if (!repair_) return then();
   if (events_.on_invalidate) events_.on_invalidate(id_);
-  run_job(
-      thread_, [repair = repair_, restore = options_.restore] { return repair->apply(restore); },
-      lifetime_.guard([this, then = std::move(then)](const Status& applied) {
-        const bool may_skip = options_.restores && repair_->is_only_for_hook();
-        if (!applied && may_skip) skipped_command_ = applied.error();
-        fail_unless(applied || may_skip ? then() : applied);
-      }));
+  const auto apply = [repair = repair_, restore = options_.restore, folder = folder_,
+                      needs_command =
+                          repairs_current_ && !options_.command.empty()]() mutable -> Status {
+    if (needs_command) P2P_TRY(folder.mark_command_pending());
+    return repair->apply(restore);
+  };
+  run_job(thread_, apply, lifetime_.guard([this, then = std::move(then)](const Status& applied) {
+    const bool may_skip = options_.restores && repair_->is_only_for_hook();
+    if (!applied && may_skip) skipped_command_ = applied.error();
+    fail_unless(applied || may_skip ? then() : applied);
+  }));
   return {};
 }
 

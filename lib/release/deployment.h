@@ -196,6 +196,7 @@ class Deployment {
   bool is_only_rewritten_ = false;  // `damaged_` is usable
   bool has_put_back_ = false, has_fetched_ = false;
   bool has_tried_new_copy_ = false;
+  bool repairs_current_ = false;          // which counts as a switch
   Sharing sharing_;                       // with that of the current release
   RepairOrder to_restore_;                // as the verification has found
   ReleaseRepair::Pointer repair_;         // until the command is sure to run

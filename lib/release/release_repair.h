@@ -56,6 +56,11 @@ class ReleaseRepair {
   Status check_edits();
 
   const std::shared_ptr<const Manifest>& manifest() const { return installed_.manifest; }
+  // After check_edits(): false if all paths have turned out to be intact.
+  bool has_changes() const {
+    return std::ranges::any_of(
+        tasks_, [](const auto& each) { return each.second.reason != Reason::kIntact; });
+  }
   bool is_only_for_hook() const {
     return std::ranges::all_of(tasks_, [](const auto& each) { return each.second.is_for_hook(); });
   }

@@ -242,6 +242,11 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   return sync_parent_folder(next);
 }
 
+Status ReleasesFolder::mark_command_pending() {
+  P2P_TRY(mark(kCommandPending));
+  return sync_parent_folder(path_ / kCommandPending);
+}
+
 Status ReleasesFolder::mark_command_done() {
   P2P_TRY(remove_file(path_ / kCommandPending));
   return remove_file(path_ / kRollbackPending);

@@ -7,7 +7,7 @@
 //   history         the ids that were current, one per line, newest last
 //   .records/       ID.manifest and ID.stamps verify a release, ID.paths has the changes of its
 //                   hooks, and ID.shared its shared paths; see also ReleaseSeeder
-//   .then-pending   exists while the command after a switch has yet to succeed
+//   .then-pending   exists while the command after a switch or repair has yet to succeed
 //   .then-rollback  exists with it if that switch was a rollback
 //   .lock           flock()ed during a change
 //
@@ -94,6 +94,8 @@ class ReleasesFolder {
                    const std::vector<ContentId>& retain = {});
   // Makes the last of previous() current, and drops the current release from the history.
   Status roll_back(bool has_command);
+  // For a change to the files of the current release. A switch does this itself.
+  Status mark_command_pending();
   Status mark_command_done();
   Status set_before(const ContentId& id, Before state);
 

@@ -34,3 +34,20 @@ class Restarts(Service):
         self.fail_hook("rollback", 2)
         self.fail_hook("release", 3)
         self.assertEqual((self.outcome("rollback", 2, *self.hook), self.running.read_text()), ("unchanged", "2\n2\nx\n"))
+
+    def test_restored_files_need_the_hook(self):
+        self.deploy("release", 1, *self.hook)
+        server = self.current / "server"
+        for damage in (lambda: server.write_text("fix\n"), lambda: server.write_text("x\n"), server.unlink):
+            for fails_first in (False, True):
+                damage()
+                self.running.unlink()
+                if fails_first:
+                    self.fail_hook("release", 1, "--overwrite")
+                self.assertEqual([self.outcome("release", 1, "--overwrite", *self.hook) for _ in range(2)], ["released", "unchanged"])
+                self.assertEqual(self.running.read_text(), "1\n1\nx\n")
+
+    def test_a_touched_file_needs_no_hook(self):
+        self.deploy("release", 1, *self.hook)
+        (self.current / "server").touch()
+        self.assertEqual(self.outcome("release", 1, "--overwrite", *self.hook), "unchanged")
