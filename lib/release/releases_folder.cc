@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/hex_id.h"
+#include "base/shell_word.h"
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
@@ -87,6 +88,20 @@ Status check_no_mount(const fs::path& entry) {
     mount = find_mount_beneath(entry);
   if (!mount) return {};
   return exists_error((entry / *mount).string() + " is a mount point; unmount it");
+}
+
+// Only a successful deployment deletes the releases that have left the history.
+std::string advice_on_other_releases(const ReleasesFolder& folder) {
+  std::multimap<fs::file_time_type, ContentId> by_age;
+  std::error_code ignored;
+  for (const ContentId& id : folder.obsolete().value_or({}))
+    if (folder.has(id)) by_age.emplace(fs::last_write_time(folder.manifest_of(id), ignored), id);
+  if (by_age.empty()) return "";
+
+  std::string advice = ". These releases are still there, oldest first, and may include bad ones:";
+  for (const auto& [time, id] : by_age) absl::StrAppend(&advice, " ", id.hex());
+  return absl::StrCat(advice, ". To switch to one, run `p2p deploy ",
+                      shell_word(folder.path().string()), " release ID`");
 }
 
 }  // namespace
@@ -201,8 +216,8 @@ Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has
 Status ReleasesFolder::roll_back(bool has_command) {
   P2P_ASSIGN(const std::vector<ContentId> history, previous());
   if (history.empty())
-    return io_error(Cause::kNotFound,
-                    "no previous release to roll back to in " + releases().string());
+    return io_error(Cause::kNotFound, "no previous release to roll back to in " +
+                                          releases().string() + advice_on_other_releases(*this));
   return commit(history, has_command, true);
 }
 

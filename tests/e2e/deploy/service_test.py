@@ -51,3 +51,11 @@ class Restarts(Service):
         self.deploy("release", 1, *self.hook)
         (self.current / "server").touch()
         self.assertEqual(self.outcome("release", 1, "--overwrite", *self.hook), "unchanged")
+
+    def test_a_rollback_without_a_history_names_the_other_releases(self):
+        self.deploy("release", 1, *self.hook)
+        good = self.current.resolve().name
+        self.fail_hook("release", 2, "--keep", 1)
+        self.assertRegex(self.deploy("rollback", 2, code=FAILED), f"no previous release.*: {good}. .*`p2p deploy {self.app} release ID`")
+        self.web.run("deploy", self.app, "release", good)
+        self.assertEqual(self.version(), 1)
