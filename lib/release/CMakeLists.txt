@@ -36,6 +36,7 @@ add_library(p2p_release STATIC
   release_repair.cc
   release_seeder.cc
   releases_folder.cc
+  service_access.cc
   shared_paths.cc
   shell_command.cc
 )

@@ -15,6 +15,7 @@
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "release/hook_changes.h"
+#include "release/service_access.h"
 #include "storage/download/part_record.h"
 
 namespace p2p::release {
@@ -122,9 +123,12 @@ Deployment::~Deployment() {
   if (repair_) thread_.post([repair = repair_] { repair->undo(); });
   // A fetch that is already moving its files into place completes all the same.
   if (fetch_ && fetch_->manifest())
-    thread_.post([folder = folder_, id = id_, manifest = fetch_->manifest()] {
-      save_release_manifest(folder, id, *manifest);
-    });
+    thread_.post(
+        [folder = folder_, id = id_, manifest = fetch_->manifest(), restore = options_.restore] {
+          if (folder.has(id) && !may_exist(folder.manifest_of(id)))
+            warn_unless(admit_service(folder, id, *manifest, restore));
+          save_release_manifest(folder, id, *manifest);
+        });
   thread_.post([lock = lock_] { *lock = Fd(); });
 }
 
@@ -296,9 +300,12 @@ Status Deployment::fetch_manifest() {
 
   const auto end = [this] {
     const auto ended = std::move(fetch_);
-    const auto save = [id = id_, manifest = ended->manifest()](ReleasesFolder& folder) {
-      if (manifest) save_release_manifest(folder, id, *manifest);
-      return Status();
+    const auto save = [id = id_, manifest = ended->manifest(),
+                       restore = options_.restore](ReleasesFolder& folder) -> Status {
+      if (!manifest) return {};
+      P2P_TRY(admit_service(folder, id, *manifest, restore));
+      save_release_manifest(folder, id, *manifest);
+      return {};
     };
     fail_unless(on_disk(save, [this] { return verify(); }));
   };
@@ -607,8 +614,8 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress, bool has_ad
   has_fetched_ = true;
   // The fetch that makes a part whole has verified all of its files.
   const bool keeps_records = has_added && !folder_.has(id_);
-  const auto record = [id = id_, damaged = damaged_,
-                       manifest = keeps_records ? nullptr : fetched_->manifest(),
+  const auto record = [id = id_, damaged = damaged_, keeps_records, restore = options_.restore,
+                       manifest = fetched_->manifest(),
                        before = options_.before.empty() ? Before::kUnused : Before::kPending](
                           ReleasesFolder& folder) -> Status {
     // Each retry of a hook leaves a folder.
@@ -616,7 +623,9 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress, bool has_ad
       (void)remove_tree(damaged);
     // An earlier folder of this release may have left its records.
     const Status marked = folder.set_before(id, before);
-    if (manifest) record_installation(folder, id, manifest);
+    // Without records, the next attempt does this again.
+    if (manifest) P2P_TRY(admit_service(folder, id, *manifest, restore));
+    if (manifest && !keeps_records) record_installation(folder, id, manifest);
     return marked ? remove_tree(folder.published_copy(id)) : marked;
   };
 

@@ -1,7 +1,13 @@
 """A deployment that exits with 0 leaves a service that can read its release, and has been restarted on it."""
 
+import os
+
 from tests.e2e.deploy.applications_test import Applications
+from tests.e2e.folders.archives import HostOf, needs_root
 from tests.kit.harness import FAILED, OK
+from tests.kit.hosts import wait_release
+
+SERVICE = 4321
 
 
 class Service(Applications):
@@ -59,3 +65,44 @@ class Restarts(Service):
         self.assertRegex(self.deploy("rollback", 2, code=FAILED), f"no previous release.*: {good}. .*`p2p deploy {self.app} release ID`")
         self.web.run("deploy", self.app, "release", good)
         self.assertEqual(self.version(), 1)
+
+
+@needs_root
+class Access(Service):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.app.mkdir()
+
+    def access(self, *names):
+        return [(status.st_uid, status.st_mode & 0o777) for status in ((self.app / name).stat() for name in names)]
+
+    def test_the_service_gets_what_the_umask_has_closed(self):
+        os.chown(self.app, SERVICE, SERVICE)
+        self.link(1)
+        os.umask(0o027)
+        self.assertNotIn("warning", self.deploy("release", 1, "--shared", "log"))
+        self.assertEqual(self.access("releases", "current", "current/config", "current/log", "current/server"),
+                         4 * [(SERVICE, 0o750)] + [(SERVICE, 0o640)])
+
+    def test_a_follower_does_the_same(self):
+        os.chown(self.app, SERVICE, SERVICE)
+        self.start_cluster()
+        name = self.serve_name(self.build(1))[1]
+        os.umask(0o077)
+        wait_release(self.web.follow(name, self.app), 1)
+        self.assertEqual(self.access("releases", "current", "current/server"), 2 * [(SERVICE, 0o700)] + [(SERVICE, 0o600)])
+
+    def test_root_keeps_what_a_setgid_group_can_read(self):
+        os.chown(self.app, SERVICE, SERVICE)
+        self.app.chmod(0o2750)
+        self.link(1)
+        os.umask(0o027)
+        self.assertNotIn("warning", self.deploy("release", 1))
+        self.assertEqual(self.access("current", "current/server"), [(0, 0o750), (0, 0o640)])
+
+    def test_another_user_is_warned_of_its_umask(self):
+        host = HostOf(self, "user", {"user": SERVICE, "group": SERVICE, "extra_groups": (), "umask": 0o027})
+        process = host.start("deploy", host.folder / "app", "release", self.link(1))
+        self.assertEqual(process.wait(), OK)
+        self.assertRegex(process.error_text(), "warning: other users cannot read .*umask 022")

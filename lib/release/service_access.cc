@@ -1,0 +1,123 @@
+#include "release/service_access.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "base/shell_word.h"
+#include "content/path_rules.h"
+#include "net/log.h"
+#include "release/path_record.h"
+
+namespace p2p::release {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Whether no more than this user and its primary group can read it. Somebody has chosen any other
+// group, or an ACL, to let the service in.
+bool is_closed(int parent, const std::string& name, const struct stat& status,
+               const fs::path& shown) {
+  const bool is_folder = S_ISDIR(status.st_mode);
+  if ((!is_folder && !S_ISREG(status.st_mode)) ||
+      (status.st_mode & (is_folder ? S_IXOTH : S_IROTH)) != 0 || status.st_uid != geteuid())
+    return false;
+  return (status.st_mode & (is_folder ? S_IXGRP : S_IRGRP)) == 0 ||
+         (status.st_gid == getegid() && read_acl(parent, name, shown).value_or("").empty());
+}
+
+// Finds the closed paths of a release, and gives them to `owner` unless that is root.
+class ClosedPaths {
+ public:
+  explicit ClosedPaths(uid_t owner) : owner_(owner) {}
+
+  // A folder comes after its entries, since its new owner could replace them.
+  Status visit_entries(const ReleaseTree& tree) {
+    FolderCursor folders(tree.fd.get());
+    for (std::size_t i = tree.paths.size(); i-- > 0;) {
+      const std::string& path = tree.paths[i].name;
+      if (const int parent = folders.open(folder_part(path)); parent >= 0)
+        P2P_TRY(visit(parent, name_part(path), tree.shown(i)));
+      else if (!is_missing_or_other(errno))
+        return system_error("open", tree.shown(i), errno);
+    }
+    return {};
+  }
+
+  Status visit(const fs::path& path) { return visit(AT_FDCWD, path, path); }
+
+  // The outermost one; empty if there is none.
+  const fs::path& example() const { return example_; }
+
+ private:
+  Status visit(int parent, const std::string& name, const fs::path& shown) {
+    const Fd fd(openat(parent, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+    struct stat status {};
+    if (!fd || fstat(fd.get(), &status) != 0)
+      return errno == ENOENT ? Status() : system_error("stat", shown, errno);
+    if (!is_closed(parent, name, status, shown)) return {};
+
+    example_ = shown;
+    if (owner_ == 0 || fchownat(fd.get(), "", owner_, static_cast<gid_t>(-1), AT_EMPTY_PATH) == 0)
+      return {};
+    return system_error("set the owner of", shown, errno);
+  }
+
+  const uid_t owner_;
+  fs::path example_;
+};
+
+// 0 unless root can give paths to another user.
+uid_t service_user(const ReleasesFolder& folder) {
+  return private_owner_in(folder.path(), Restore::kUnprivileged).value_or(0);
+}
+
+// Returns one of the closed paths, or an empty one.
+Result<fs::path> hand_over(const ReleasesFolder& folder, const ContentId& id,
+                           const Manifest& manifest, Restore restore) {
+  ClosedPaths closed(service_user(folder));
+  if (!manifest.archive || restore != Restore::kAll) {
+    P2P_ASSIGN(const ReleaseTree tree, ReleaseTree::open(folder, id, manifest));
+    P2P_TRY(closed.visit_entries(tree));
+    P2P_TRY(closed.visit(folder.path_of(id)));
+  }
+  P2P_TRY(closed.visit(folder.path_of(id).parent_path()));
+  return closed.example();
+}
+
+// A user's own private files, and the modes of its archives, are as that user wants them.
+Status warn_of_umask(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest) {
+  ClosedPaths closed(0);
+  if (manifest.root == Manifest::Root::kFolder && !manifest.archive)
+    P2P_TRY(closed.visit(folder.path_of(id)));
+  P2P_TRY(closed.visit(folder.path_of(id).parent_path()));
+  if (!closed.example().empty())
+    net::log_warn("other users cannot read ", closed.example().string(),
+                  ". If your service runs as one of them, run `chmod o+rx` on ",
+                  folder.path().string(),
+                  " and its releases/, and deploy a new release under `umask 022`");
+  return {};
+}
+
+}  // namespace
+
+Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
+                     Restore restore) {
+  if (geteuid() != 0) return warn_of_umask(folder, id, manifest);
+
+  P2P_ASSIGN(const fs::path closed, hand_over(folder, id, manifest, restore));
+  if (closed.empty() || service_user(folder) != 0) return {};
+  const std::string top = shell_word(folder.path().string());
+  net::log_warn("only root can read ", closed.string(),
+                ". If your service runs as another user, run `chown USER ", top,
+                "`, `chown -R USER ", shell_word(folder.shared().string()),
+                "` if that exists, and deploy again");
+  return {};
+}
+
+}  // namespace p2p::release
