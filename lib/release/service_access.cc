@@ -90,6 +90,26 @@ Result<fs::path> hand_over(const ReleasesFolder& folder, const ContentId& id,
   return closed.example();
 }
 
+// A build in a folder of `mktemp -d` becomes as open as releases/. With the owners of an archive,
+// its top is closed to the same users as at the source.
+Status open_top(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
+                Restore restore) {
+  if (!manifest.archive || manifest.root != Manifest::Root::kFolder || restore == Restore::kAll)
+    return {};
+  const fs::path path = folder.path_of(id);
+  struct stat top {
+  }, above{};
+  if (lstat(path.c_str(), &top) != 0 || stat(path.parent_path().c_str(), &above) != 0)
+    return system_error("stat", path, errno);
+  if ((top.st_mode & S_IXOTH) != 0) return {};
+
+  const mode_t added = above.st_mode & (S_IRGRP | S_IXGRP | S_IROTH | S_IXOTH);
+  const Fd fd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  return fd && fchmod(fd.get(), (top.st_mode & ALLPERMS) | added) == 0
+             ? Status()
+             : system_error("set the mode of", path, errno);
+}
+
 // A user's own private files, and the modes of its archives, are as that user wants them.
 Status warn_of_umask(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest) {
   ClosedPaths closed(0);
@@ -108,6 +128,7 @@ Status warn_of_umask(const ReleasesFolder& folder, const ContentId& id, const Ma
 
 Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
                      Restore restore) {
+  P2P_TRY(open_top(folder, id, manifest, restore));
   if (geteuid() != 0) return warn_of_umask(folder, id, manifest);
 
   P2P_ASSIGN(const fs::path closed, hand_over(folder, id, manifest, restore));

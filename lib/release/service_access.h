@@ -12,7 +12,8 @@
 
 namespace p2p::release {
 
-// For a release that was just fetched. Warns if there is nobody to give its closed paths to.
+// For a release that was just fetched. Also opens the top of an archive. Warns if there is nobody
+// to give its closed paths to.
 Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
                      Restore restore);
 

@@ -106,3 +106,10 @@ class Access(Service):
         process = host.start("deploy", host.folder / "app", "release", self.link(1))
         self.assertEqual(process.wait(), OK)
         self.assertRegex(process.error_text(), "warning: other users cannot read .*umask 022")
+
+    def test_the_top_of_an_archive_is_exempt(self):
+        for number, flags, mode in ((1, [], 0o755), (2, ["--same-owner"], 0o700)):
+            self.build(number).chmod(0o700)
+            self.links[number] = self.seed(self.build(number), "--archive")[1]
+            self.assertNotIn("warning", self.deploy("release", number, *flags))
+            self.assertEqual(self.access("current"), [(0, mode)])
