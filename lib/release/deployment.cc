@@ -135,7 +135,16 @@ Deployment::~Deployment() {
 void Deployment::install(const ContentId& id, FindSupply supply) {
   id_ = id;
   supply_ = std::move(supply);
-  fail_unless(on_disk(nullptr, [this] { return begin_install(); }));
+  const auto has_changed = std::make_shared<bool>(false);
+  const auto admit = [has_changed, restore = options_.restore,
+                      has_command = !options_.command.empty()](ReleasesFolder& folder) -> Status {
+    P2P_SET(*has_changed, admit_new_owner(folder, restore, has_command));
+    return {};
+  };
+  fail_unless(on_disk(admit, [this, has_changed] {
+    repairs_current_ = *has_changed && folder_.current() == id_;
+    return begin_install();
+  }));
 }
 
 void Deployment::install(const Link& link) {

@@ -6,18 +6,25 @@
 
 #include <cerrno>
 #include <filesystem>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "base/shell_word.h"
 #include "content/path_rules.h"
 #include "net/log.h"
+#include "os/atomic_file.h"
+#include "os/remove_tree.h"
+#include "os/state_file.h"
+#include "release/installed_files.h"
 #include "release/path_record.h"
 
 namespace p2p::release {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr const char* kRootOnly = "root-only";
 
 // Whether no more than this user and its primary group can read it. Somebody has chosen any other
 // group, or an ACL, to let the service in.
@@ -90,6 +97,24 @@ Result<fs::path> hand_over(const ReleasesFolder& folder, const ContentId& id,
   return closed.example();
 }
 
+// A path that is put back later gets its recorded owner.
+Status record_owners(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest) {
+  P2P_ASSIGN(const ReleaseTree tree, ReleaseTree::open(folder, id, manifest));
+  P2P_ASSIGN(auto record, PathRecord::load(folder, id, tree));
+  if (!record) return {};
+  const uid_t owner = service_user(folder);
+  const auto give = [owner](Metadata& metadata) {
+    if (metadata.uid == 0 && (metadata.mode & S_IROTH) == 0 &&
+        (metadata.gid == getegid() || (metadata.mode & S_IRGRP) == 0))
+      metadata.uid = owner;
+  };
+  for (PathRecord::Path& path : record->paths) {
+    if (path.access) give(*path.access);
+    if (!path.hooks.empty()) give(path.original.metadata);
+  }
+  return record->save(folder, id);
+}
+
 // A build in a folder of `mktemp -d` becomes as open as releases/. With the owners of an archive,
 // its top is closed to the same users as at the source.
 Status open_top(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
@@ -132,13 +157,40 @@ Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Ma
   if (geteuid() != 0) return warn_of_umask(folder, id, manifest);
 
   P2P_ASSIGN(const fs::path closed, hand_over(folder, id, manifest, restore));
-  if (closed.empty() || service_user(folder) != 0) return {};
+  if (closed.empty() || service_user(folder) != 0) return remove_tree(folder.beside(id, kRootOnly));
   const std::string top = shell_word(folder.path().string());
   net::log_warn("only root can read ", closed.string(),
                 ". If your service runs as another user, run `chown USER ", top,
                 "`, `chown -R USER ", shell_word(folder.shared().string()),
                 "` if that exists, and deploy again");
-  return {};
+  return write_file_atomically(folder.beside(id, kRootOnly), std::string(), {.mode = 0644});
+}
+
+Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_command) {
+  if (service_user(folder) == 0) return false;
+  P2P_ASSIGN(std::set<ContentId> ids, folder.obsolete());
+  P2P_ASSIGN(const std::vector<ContentId> kept, folder.kept());
+  ids.insert(kept.begin(), kept.end());
+  if (const auto current = folder.current()) ids.insert(*current);
+
+  bool has_changed_current = false;
+  for (const ContentId& id : ids) {
+    const fs::path marker = folder.beside(id, kRootOnly);
+    if (!may_exist(marker) || !may_exist(folder.path_of(id))) continue;
+    P2P_ASSIGN(const auto manifest, load_release_manifest(folder, id));
+    if (!manifest) continue;
+
+    if (id == folder.current()) {
+      has_changed_current = true;
+      if (has_command) P2P_TRY(folder.mark_command_pending());
+    }
+    P2P_TRY(hand_over(folder, id, *manifest, restore));
+    warn_unless(record_owners(folder, id, *manifest));
+    P2P_TRY(remove_tree(marker));
+    net::log_info("gave the private files of release ", id.short_hex(), " to the owner of ",
+                  folder.path().string());
+  }
+  return has_changed_current;
 }
 
 }  // namespace p2p::release

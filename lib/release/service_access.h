@@ -3,7 +3,7 @@
 //
 // A umask is never overridden, since it may be all that protects the secrets in a link without
 // private marks. Instead, root gives what only root can read to the owner of the deployment's
-// folder.
+// folder. While that is root, releases/.ID.root-only marks a release with such paths.
 #pragma once
 
 #include "content/manifest.h"
@@ -16,5 +16,9 @@ namespace p2p::release {
 // to give its closed paths to.
 Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
                      Restore restore);
+
+// Makes up for that in the releases with such a warning, once the folder has another owner.
+// Returns whether the current release has changed, whose command is then pending if `has_command`.
+Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_command);
 
 }  // namespace p2p::release

@@ -113,3 +113,20 @@ class Access(Service):
             self.links[number] = self.seed(self.build(number), "--archive")[1]
             self.assertNotIn("warning", self.deploy("release", number, *flags))
             self.assertEqual(self.access("current"), [(0, mode)])
+
+    def test_private_files_are_handed_over_after_a_chown(self):
+        (self.build(1) / "config/.env").chmod(0o600)
+        self.assertRegex(self.deploy("release", 1, *self.hook), f"warning: only root can read .*/config/.env.*`chown USER {self.app}`")
+        self.assertNotIn("warning", self.deploy("release", 1, *self.hook))
+
+        os.chown(self.app, SERVICE, SERVICE)
+        self.running.unlink()
+        self.assertEqual([self.outcome("release", 1, *self.hook) for _ in range(2)], ["released", "unchanged"])
+        self.assertEqual(self.access("current/config/.env", "current/server"), [(SERVICE, 0o600), (0, 0o644)])
+        self.assertEqual(self.running.read_text(), "1\n1\nx\n")
+
+    def test_root_keeps_what_a_hook_has_closed(self):
+        os.chown(self.app, SERVICE, SERVICE)
+        for _ in range(2):
+            self.deploy("release", 1, "--before", "chmod 600 server")
+        self.assertEqual(self.access("current/server"), [(0, 0o600)])
