@@ -126,11 +126,12 @@ class Staging::Copier {
         ": both must be on one file system that supports it, and this user needs permission");
   }
 
-  // A link has the mode and the owner of the store's file.
+  // A link has the mode and the owner of the store's file. Root may later give a private file of a
+  // release to another user.
   bool may_link(const Entry& entry, const struct stat& stored) const {
     if (!entry.is_private) return true;
     return (stored.st_mode & (S_IRWXG | S_IRWXO)) == 0 && stored.st_uid == geteuid() &&
-           !job_.restore_job.private_owner;
+           !(job_.options.placement.is_release && stored.st_uid == 0);
   }
 
   Status copy(const Entry& entry, const Opened& file, int root, const std::string& target,
