@@ -18,6 +18,7 @@
 #include "os/state_file.h"
 #include "release/installed_files.h"
 #include "release/path_record.h"
+#include "storage/files/folders.h"
 
 namespace p2p::release {
 namespace {
