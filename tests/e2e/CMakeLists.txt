@@ -111,7 +111,7 @@ endforeach()
 add_e2e_classes(deploy/applications Hooks Shared Following)
 add_e2e_classes(deploy/kept_releases LinkedFile LinkedFileOfLastRelease LinkedFileOf9568d6f LinkedFileOfdb85a9e MissingFiles SlowBefore Messages Owners
                 RepeatedHook EditedFiles FollowerOfLastRelease SharedPathsOfLastRelease SharedArchive)
-add_e2e_classes(deploy/service Restarts Access)
+add_e2e_classes(deploy/service Restarts Access OtherUser)
 add_e2e_classes(agent/attempts SameDisk SkippedStore Mounts Followers Access OtherLimits)
 add_e2e_classes(agent/engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)
 add_e2e_classes(agent/idle_lists Peers Requests Versions)

@@ -23,7 +23,7 @@ class MockPrograms(Releases):
     def setUp(self):
         super().setUp()
         (self.folder / "hosts").write_text("web-1\n")
-        self.program("programs/ssh-here", f'shift; PATH={self.folder}/remote:$PATH exec sh -c "$*"')
+        self.program("programs/ssh-here", f'shift; umask 022; PATH={self.folder}/remote:$PATH exec sh -c "$*"')
         self.program("programs/sudo", 'shift; exec "$@"')
         self.program("programs/systemctl", '[ "$2" != is-enabled ]')
         self.env |= {"P2P_SSH": "ssh-here", "FOLLOW_ROOT": str(self.folder)}

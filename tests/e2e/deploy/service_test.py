@@ -3,7 +3,7 @@
 import os
 
 from tests.e2e.deploy.applications_test import Applications
-from tests.e2e.folders.archives import HostOf, needs_root
+from tests.e2e.folders.archives import Archives, HostOf, needs_root
 from tests.kit.harness import FAILED, OK
 from tests.kit.hosts import wait_release
 
@@ -19,7 +19,7 @@ class Service(Applications):
     def outcome(self, action, number, *flags):
         process = self.web.start("deploy", self.app, action, self.link(number), *flags)
         self.assertEqual(process.wait(), OK, process.error_text())
-        return process.out[-1].split()[0]
+        return [line for line in process.out if line][-1].split()[0]
 
     def fail_hook(self, action, number, *flags):
         self.outage.touch()
@@ -101,12 +101,6 @@ class Access(Service):
         self.assertNotIn("warning", self.deploy("release", 1))
         self.assertEqual(self.access("current", "current/server"), [(0, 0o750), (0, 0o640)])
 
-    def test_another_user_is_warned_of_its_umask(self):
-        host = HostOf(self, "user", {"user": SERVICE, "group": SERVICE, "extra_groups": (), "umask": 0o027})
-        process = host.start("deploy", host.folder / "app", "release", self.link(1))
-        self.assertEqual(process.wait(), OK)
-        self.assertRegex(process.error_text(), "warning: other users cannot read .*umask 022")
-
     def test_the_top_of_an_archive_is_exempt(self):
         for number, flags, mode in ((1, [], 0o755), (2, ["--same-owner"], 0o700)):
             self.build(number).chmod(0o700)
@@ -130,3 +124,19 @@ class Access(Service):
         for _ in range(2):
             self.deploy("release", 1, "--before", "chmod 600 server")
         self.assertEqual(self.access("current/server"), [(0, 0o600)])
+
+    def test_a_release_with_an_opened_top_is_served(self):
+        self.build(1).chmod(0o700)
+        self.links[1] = self.seed(self.build(1), "--archive")[1]
+        self.deploy("release", 1)
+        self.assertEqual(self.seed(self.current.resolve(), "--link", self.links[1])[1].split("/")[2], self.links[1].split("/")[2])
+
+
+@needs_root
+class OtherUser(Archives):
+    def test_another_user_is_warned_of_its_umask(self):
+        self.random_file("build/server", 100)
+        host = HostOf(self, "user", {"user": SERVICE, "group": SERVICE, "extra_groups": (), "umask": 0o027})
+        process = host.start("deploy", host.folder / "app", "release", self.seed(self.folder / "build")[1])
+        self.assertEqual(process.wait(), OK)
+        self.assertRegex(process.error_text(), "warning: other users cannot read .*umask 022")
