@@ -1,4 +1,6 @@
 // p2p verify: whether a file or folder matches a link.
+#include <sys/stat.h>
+
 #include <memory>
 #include <nlohmann/json.hpp>
 
@@ -49,9 +51,15 @@ Result<std::vector<std::string>> differences_at(const VerifyOptions& options, Tr
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
   P2P_ASSIGN(Listing found, list_path(options.path(), tree, &expected));
   // The top of a release is never private.
-  if (has_private_top(expected) && release_at(real_path(options.path()).value_or(""))) {
+  const bool has_closed_top = expected.archive && !expected.archive->folders.empty() &&
+                              (plain_mode(expected.archive->folders[0]) & S_IXOTH) == 0;
+  if ((has_private_top(expected) || has_closed_top) &&
+      release_at(real_path(options.path()).value_or(""))) {
     auto closed = std::make_shared<Manifest>(*found.manifest);
-    set_private_top(*closed, true);
+    if (!closed->archive)
+      set_private_top(*closed, true);
+    else if (!closed->archive->folders.empty())
+      closed->archive->folders[0].mode &= expected.archive->folders[0].mode | ~0055U;
     found.manifest = std::move(closed);
   }
   return list_differences(expected, part, *found.manifest,
