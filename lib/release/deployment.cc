@@ -15,6 +15,7 @@
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "release/hook_changes.h"
+#include "release/service_access.h"
 #include "storage/download/part_record.h"
 
 namespace p2p::release {
@@ -122,16 +123,28 @@ Deployment::~Deployment() {
   if (repair_) thread_.post([repair = repair_] { repair->undo(); });
   // A fetch that is already moving its files into place completes all the same.
   if (fetch_ && fetch_->manifest())
-    thread_.post([folder = folder_, id = id_, manifest = fetch_->manifest()] {
-      save_release_manifest(folder, id, *manifest);
-    });
+    thread_.post(
+        [folder = folder_, id = id_, manifest = fetch_->manifest(), restore = options_.restore] {
+          if (folder.has(id) && !may_exist(folder.manifest_of(id)))
+            warn_unless(admit_service(folder, id, *manifest, restore));
+          save_release_manifest(folder, id, *manifest);
+        });
   thread_.post([lock = lock_] { *lock = Fd(); });
 }
 
 void Deployment::install(const ContentId& id, FindSupply supply) {
   id_ = id;
   supply_ = std::move(supply);
-  fail_unless(on_disk(nullptr, [this] { return begin_install(); }));
+  const auto has_changed = std::make_shared<bool>(false);
+  const auto admit = [has_changed, restore = options_.restore,
+                      has_command = !options_.command.empty()](ReleasesFolder& folder) -> Status {
+    P2P_SET(*has_changed, admit_new_owner(folder, restore, has_command));
+    return {};
+  };
+  fail_unless(on_disk(admit, [this, has_changed] {
+    repairs_current_ = *has_changed && folder_.current() == id_;
+    return begin_install();
+  }));
 }
 
 void Deployment::install(const Link& link) {
@@ -228,7 +241,7 @@ Status Deployment::prepare_current() {
     P2P_TRY(tolerate_if_following(linked));
     if (skipped_command_) return run_command();
     if (!will_run_command()) {
-      restore_pins([this] { finish(Outcome::kUnchanged); });
+      restore_pins([this] { finish(repairs_current_ ? Outcome::kSwitched : Outcome::kUnchanged); });
       return {};
     }
 
@@ -241,16 +254,27 @@ Status Deployment::prepare_current() {
 }
 
 Status Deployment::begin_roll_back(const ContentId& bad) {
-  if (folder_.current() != bad) {
-    finish(Outcome::kUnchanged);
-    return {};
-  }
+  if (folder_.current() != bad) return resume_roll_back(bad);
   P2P_ASSIGN(const std::vector<ContentId> previous, folder_.previous());
   if (previous.empty()) return switch_current();  // it has the error
   id_ = previous.back();
   replaced_ = bad;
   P2P_TRY(inherit_sharing());
   return verify();
+}
+
+// `bad` need not be the release that was left: a script cannot expand a short id that is not
+// current.
+Status Deployment::resume_roll_back(const ContentId& bad) {
+  const std::optional<ContentId> current = folder_.current();
+  if (!current || options_.command.empty() || !folder_.is_rollback_pending()) {
+    finish(Outcome::kUnchanged);
+    return {};
+  }
+  id_ = *current;
+  if (folder_.has(bad)) replaced_ = bad;
+  P2P_TRY(inherit_sharing());
+  return collect_for_use();
 }
 
 Status Deployment::inherit_sharing() {
@@ -285,9 +309,12 @@ Status Deployment::fetch_manifest() {
 
   const auto end = [this] {
     const auto ended = std::move(fetch_);
-    const auto save = [id = id_, manifest = ended->manifest()](ReleasesFolder& folder) {
-      if (manifest) save_release_manifest(folder, id, *manifest);
-      return Status();
+    const auto save = [id = id_, manifest = ended->manifest(),
+                       restore = options_.restore](ReleasesFolder& folder) -> Status {
+      if (!manifest) return {};
+      P2P_TRY(admit_service(folder, id, *manifest, restore));
+      save_release_manifest(folder, id, *manifest);
+      return {};
     };
     fail_unless(on_disk(save, [this] { return verify(); }));
   };
@@ -399,6 +426,7 @@ Status Deployment::put_back_missing() {
   const auto then = [this](const Result<ReleaseRepair::Pointer>& repair) -> Status {
     if (repair) {
       repair_ = *repair;
+      repairs_current_ |= repair_ && folder_.current() == id_;
       return apply_repair([this] {
         repair_.reset();
         return verify();
@@ -416,7 +444,8 @@ Status Deployment::put_back_missing() {
 
 bool Deployment::will_run_command() const {
   return !options_.command.empty() && !skipped_command_ &&
-         (has_fetched_ || folder_.current() != id_ || folder_.is_command_pending());
+         (has_fetched_ || repairs_current_ || folder_.current() != id_ ||
+          folder_.is_command_pending());
 }
 
 // The release does not change until all the data is there.
@@ -441,6 +470,11 @@ Status Deployment::on_collected(const Result<ReleaseRepair::Pointer>& repair) {
   }
 
   const bool stays = folder_.current() == id_ && !has_fetched_;
+  if (stays && repair && *repair && (*repair)->has_changes()) {
+    const bool has_planned_command = will_run_command();
+    repairs_current_ = true;
+    if (!has_planned_command && will_run_command()) return collect_for_use();
+  }
   if (repair) {
     repair_ = *repair;
   } else {
@@ -508,13 +542,17 @@ Status Deployment::fetch_for(const ReleaseRepair::Pointer& repair, Duration time
 Status Deployment::apply_repair(std::function<Status()> then) {
   if (!repair_) return then();
   if (events_.on_invalidate) events_.on_invalidate(id_);
-  run_job(
-      thread_, [repair = repair_, restore = options_.restore] { return repair->apply(restore); },
-      lifetime_.guard([this, then = std::move(then)](const Status& applied) {
-        const bool may_skip = options_.restores && repair_->is_only_for_hook();
-        if (!applied && may_skip) skipped_command_ = applied.error();
-        fail_unless(applied || may_skip ? then() : applied);
-      }));
+  const auto apply = [repair = repair_, restore = options_.restore, folder = folder_,
+                      needs_command =
+                          repairs_current_ && !options_.command.empty()]() mutable -> Status {
+    if (needs_command) P2P_TRY(folder.mark_command_pending());
+    return repair->apply(restore);
+  };
+  run_job(thread_, apply, lifetime_.guard([this, then = std::move(then)](const Status& applied) {
+    const bool may_skip = options_.restores && repair_->is_only_for_hook();
+    if (!applied && may_skip) skipped_command_ = applied.error();
+    fail_unless(applied || may_skip ? then() : applied);
+  }));
   return {};
 }
 
@@ -585,8 +623,8 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress, bool has_ad
   has_fetched_ = true;
   // The fetch that makes a part whole has verified all of its files.
   const bool keeps_records = has_added && !folder_.has(id_);
-  const auto record = [id = id_, damaged = damaged_,
-                       manifest = keeps_records ? nullptr : fetched_->manifest(),
+  const auto record = [id = id_, damaged = damaged_, keeps_records, restore = options_.restore,
+                       manifest = fetched_->manifest(),
                        before = options_.before.empty() ? Before::kUnused : Before::kPending](
                           ReleasesFolder& folder) -> Status {
     // Each retry of a hook leaves a folder.
@@ -594,7 +632,9 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress, bool has_ad
       (void)remove_tree(damaged);
     // An earlier folder of this release may have left its records.
     const Status marked = folder.set_before(id, before);
-    if (manifest) record_installation(folder, id, manifest);
+    // Without records, the next attempt does this again.
+    if (manifest) P2P_TRY(admit_service(folder, id, *manifest, restore));
+    if (manifest && !keeps_records) record_installation(folder, id, manifest);
     return marked ? remove_tree(folder.published_copy(id)) : marked;
   };
 

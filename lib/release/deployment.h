@@ -99,7 +99,7 @@ class Deployment {
   void install(const ContentId& id, FindSupply supply);
   void install(const Link& link);
   void prefetch(const Link& link);
-  // Changes nothing unless `bad` is current.
+  // Unless `bad` is current, it only retries the command of a rollback that has yet to succeed.
   void roll_back(const ContentId& bad, FindSupply supply);
 
   void resume();
@@ -121,6 +121,7 @@ class Deployment {
   Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
   Status begin_install();
   Status begin_roll_back(const ContentId& bad);
+  Status resume_roll_back(const ContentId& bad);
   Status inherit_sharing();
   bool lacks_manifest() const;
   Status fetch_manifest();
@@ -195,6 +196,7 @@ class Deployment {
   bool is_only_rewritten_ = false;  // `damaged_` is usable
   bool has_put_back_ = false, has_fetched_ = false;
   bool has_tried_new_copy_ = false;
+  bool repairs_current_ = false;          // which counts as a switch
   Sharing sharing_;                       // with that of the current release
   RepairOrder to_restore_;                // as the verification has found
   ReleaseRepair::Pointer repair_;         // until the command is sure to run

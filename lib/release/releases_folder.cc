@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/hex_id.h"
+#include "base/shell_word.h"
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
@@ -32,6 +33,7 @@ constexpr const char* kCurrent = "current";
 constexpr const char* kNextCurrent = ".current.next";
 constexpr const char* kHistory = "history";
 constexpr const char* kCommandPending = ".then-pending";
+constexpr const char* kRollbackPending = ".then-rollback";
 // If a crash has left two of them, the first counts.
 constexpr std::pair<ReleasesFolder::Before, const char*> kBeforeMarkers[] = {
     {ReleasesFolder::Before::kStarted, "before-started"},
@@ -88,6 +90,20 @@ Status check_no_mount(const fs::path& entry) {
   return exists_error((entry / *mount).string() + " is a mount point; unmount it");
 }
 
+// Only a successful deployment deletes the releases that have left the history.
+std::string advice_on_other_releases(const ReleasesFolder& folder) {
+  std::multimap<fs::file_time_type, ContentId> by_age;
+  std::error_code ignored;
+  for (const ContentId& id : folder.obsolete().value_or({}))
+    if (folder.has(id)) by_age.emplace(fs::last_write_time(folder.manifest_of(id), ignored), id);
+  if (by_age.empty()) return "";
+
+  std::string advice = ". These releases are still there, oldest first, and may include bad ones:";
+  for (const auto& [time, id] : by_age) absl::StrAppend(&advice, " ", id.hex());
+  return absl::StrCat(advice, ". To switch to one, run `p2p deploy ",
+                      shell_word(folder.path().string()), " release ID`");
+}
+
 }  // namespace
 
 bool ReleasesFolder::exists() const { return may_exist(releases()); }
@@ -129,6 +145,10 @@ Result<std::vector<ContentId>> ReleasesFolder::kept() const {
 }
 
 bool ReleasesFolder::is_command_pending() const { return may_exist(path_ / kCommandPending); }
+
+bool ReleasesFolder::is_rollback_pending() const {
+  return is_command_pending() && may_exist(path_ / kRollbackPending);
+}
 
 std::optional<std::int64_t> ReleasesFolder::switch_time_ns() const {
   struct stat status {};
@@ -190,18 +210,25 @@ Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has
     net::log_warn("p2p has not installed ", other.string(),
                   ", and neither deletes it nor rolls back to it; to return to it, point ",
                   (path_ / kCurrent).string(), " there");
-  return commit(history, has_command);
+  return commit(history, has_command, false);
 }
 
 Status ReleasesFolder::roll_back(bool has_command) {
   P2P_ASSIGN(const std::vector<ContentId> history, previous());
   if (history.empty())
-    return io_error(Cause::kNotFound,
-                    "no previous release to roll back to in " + releases().string());
-  return commit(history, has_command);
+    return io_error(Cause::kNotFound, "no previous release to roll back to in " +
+                                          releases().string() + advice_on_other_releases(*this));
+  return commit(history, has_command, true);
 }
 
-Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command) {
+// A full disk may have no inode for a marker.
+Status ReleasesFolder::mark(const char* name) {
+  const Status marked = touch(path_ / name);
+  return marked || link((path_ / kLock).c_str(), (path_ / name).c_str()) == 0 ? Status() : marked;
+}
+
+Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command,
+                              bool is_rollback) {
   std::string text;
   for (const ContentId& id : history) absl::StrAppend(&text, id.hex(), "\n");
   const Status saved =
@@ -214,10 +241,9 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
       return saved;
     net::log_warn("the disk is full, so the releases after this one will not be kept");
   }
-  // A full disk may have no inode for the marker or the link.
-  const Status marked = has_command ? touch(path_ / kCommandPending) : Status();
-  if (!marked && link((path_ / kLock).c_str(), (path_ / kCommandPending).c_str()) != 0)
-    return marked;
+  if (has_command) P2P_TRY(mark(kCommandPending));
+  P2P_TRY(has_command && is_rollback ? mark(kRollbackPending)
+                                     : remove_file(path_ / kRollbackPending));
   const fs::path next = path_ / kNextCurrent;
   P2P_TRY(point_at(next, history.back()));
   // The release, the marker and the new link must reach the disk before the switch does.
@@ -231,7 +257,15 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   return sync_parent_folder(next);
 }
 
-Status ReleasesFolder::mark_command_done() { return remove_file(path_ / kCommandPending); }
+Status ReleasesFolder::mark_command_pending() {
+  P2P_TRY(mark(kCommandPending));
+  return sync_parent_folder(path_ / kCommandPending);
+}
+
+Status ReleasesFolder::mark_command_done() {
+  P2P_TRY(remove_file(path_ / kCommandPending));
+  return remove_file(path_ / kRollbackPending);
+}
 
 Result<std::set<ContentId>> ReleasesFolder::obsolete() const {
   P2P_ASSIGN(const Entries entries, list_entries(releases()));
