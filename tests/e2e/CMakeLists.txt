@@ -152,7 +152,7 @@ add_e2e_classes(kubernetes/kubernetes Manifests Models Setup Drain Chart Control
 add_e2e_classes(manual/manual Pages Files Clusters Mounts)
 add_e2e_classes(names/halts Outages Verdicts Fetches Canaries Trackers Publishers)
 add_e2e_classes(names/orders Waves Numbers History Leases Visibility BesideLastRelease FolderOf95243c0 FolderOf724bd89)
-add_e2e_classes(names/rollout Pipeline OpenCluster)
+add_e2e_classes(names/rollout Pipeline OpenCluster FailedHosts)
 add_e2e_classes(mount/on_demand Reads Failures Sharing Logins)
 add_e2e_classes(object_stores/cloud_store GoogleStorage AzureStorage BesideLastRelease)
 add_e2e_classes(object_stores/credentials Sources BesideLastRelease)

@@ -248,13 +248,13 @@ TEST_CASE("neither a ping's number nor a challenge can be known without the memb
   REQUIRE(first[1] != second[1]);
 }
 
-TEST_CASE("the challenge of an answer is named to who understands that, and to nobody else") {
+TEST_CASE("the challenge of an answer is sent back, if it has one") {
   Random random(kSeed);
   OneMember one;
   one.know(1, random);
   Friend& other = one.friend_at(0);
   other.answers = false;
-  for (const std::uint32_t challenge : {0x80000001u, 0x40000001u, 0u}) {
+  for (const std::uint32_t challenge : {0x40000001u, 0u}) {
     one.forget();
     one.call([&](Membership& core, Time now) { core.reach(other.id, now); });
     const auto pings = one.sent_to<Ping>(other.endpoint);

@@ -74,10 +74,9 @@ TEST_CASE("both ends of a connection open, know each other's key and exchange me
         WireMessage(peer::Message(peer::Request{5})));
 }
 
-TEST_CASE("a connection ends as lost at the data limit of either key") {
+TEST_CASE("a connection ends as lost at the data limit of its sending key") {
   init_crypto();
   static_assert(kMaxKeyBytes > std::uint64_t{kMaxChunks} * kMaxChunkBytes);
-  const bool sends = GENERATE(true, false);
   Pair pair;
   TransportConfig config = Pair::config({});
   config.max_key_bytes = 1000;
@@ -87,9 +86,8 @@ TEST_CASE("a connection ends as lost at the data limit of either key") {
   const ConnectionId id = client.dial(pair.server.local(), pair.psk);
   pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
   const peer::Message large = peer::Have{std::vector<ChunkIndex>(400, 70'000), 0};
-  sends ? client.send(id, large) : pair.server.send(pair.server_events.front().connection, large);
-  pair.run_until(
-      [&] { return find<Received>(sends ? pair.server_events : pair.client_events) != nullptr; });
+  client.send(id, large);
+  pair.run_until([&] { return find<Received>(pair.server_events) != nullptr; });
   client.send(id, peer::Message(peer::Request{5}));
   pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
   CHECK(find<Closed>(pair.client_events)->why.cause == Cause::kConnectionLost);

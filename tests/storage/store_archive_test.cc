@@ -119,7 +119,7 @@ TEST_CASE("owners, setuid bits and privileged attributes are restored only when 
   CHECK_FALSE(has_xattr(temp / "cache/run", "user.note"));
 
   must_place(sample, temp / "plain", restoring());
-  CHECK(mode_of(temp / "plain/run") == 0750);
+  CHECK(mode_of(temp / "plain/run") == 0700);  // root is not in the group
   CHECK(mode_of(temp / "plain/a") == 03777);
   CHECK(status_of(temp / "plain/run").st_uid == 0);
   CHECK(status_of(temp / "plain/run").st_nlink == 2);
