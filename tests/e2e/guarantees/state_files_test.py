@@ -73,6 +73,7 @@ OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
               "replaced folders",  # placeholders_test
               "the versions of a path",  # user_paths_test
               "a hook's changes", "the state of `--before`",  # applications_test
+              "that a pending `--then`",  # deploy/service_test
               "listing of a mounted",  # attempts_test.Mounts
               "chunks that an on-demand mount",  # on_demand_test
               "the path of a store",  # init_test.Recovery
