@@ -56,3 +56,22 @@ def max_delete_empties_no_copy(sync):
 @correction(step=ALLOW_EMPTY, gain="the refusal names the empty prefix, and not the limit", of=Sync)
 def an_empty_prefix_is_refused_before_the_limit(sync):
     return sync.exits == (LIMIT, USAGE) and not sync.selected() and sync.is_about_output()
+
+
+REHASH = "Give `verify URL PATH` and `--rehash` a route to the bucket"
+
+
+@correction(step=REHASH, gain="an object without a checksum is compared with its origin", of=Sync)
+def rehash_reads_the_origin(sync):
+    return sync.has("--rehash") and sync.kind == "downloads"
+
+
+@correction(step=REHASH, gain="an object without a checksum is compared with its origin", of=Sync)
+def the_agent_has_no_record_of_a_rehash(sync):
+    """Once the user's own record is lost too, nothing vouches for the files that `--rehash` has read."""
+    earlier = sync.difference.lines[:-1]
+    rehashed = [number for number, line in enumerate(earlier) if sync.words[1] in line.split() and "--rehash" in line.split()]
+    if not rehashed or "forget" not in earlier[rehashed[0]:]:
+        return False
+    is_unverified = sync.new["facts"].get(sync.difference.fact) == "unverified" or sync.path.endswith(".unverified")
+    return sync.kind == "downloads" or is_unverified

@@ -186,7 +186,7 @@ class Cluster:
     def expand(self, word):
         if word.startswith("@"):
             if word not in self.links:
-                self.links[word] = ask("build", "seed", path=str(self.source(word[1:])))["link"]
+                self.links[word] = ask("build", "seed", tell_refused=True, path=str(self.source(word[1:])))["link"]
             return self.links[word]
         if word.startswith("%"):
             return next((content for content, name in self.names.items() if name == word[1:]), "0" * 64)

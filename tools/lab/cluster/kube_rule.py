@@ -78,7 +78,7 @@ class Rule:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(5)
                 connection.connect(str(self.kubelet.root(node) / "run/p2p/agent.sock"))
-                connection.sendall(json.dumps({"op": op}).encode() + b"\n")
+                connection.sendall(json.dumps({"op": op, "version": "lab"}).encode() + b"\n")
                 return json.loads(connection.makefile().readline())
         except (OSError, ValueError):
             return {}
