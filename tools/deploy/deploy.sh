@@ -20,7 +20,7 @@
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #
 # Prints one line per host. Commands are idempotent: to retry failed hosts, run the command again. Exit code 0: all hosts
-# succeeded; 1: some failed, and the last line lists them; 2: usage error, or no host has the id to roll back.
+# succeeded; 1: some failed, and the last line lists them; 2: usage error, or no host has the release to roll back.
 # The hosts' warnings and errors go to stderr. With --before or --then, so do all their messages and the output of these hooks.
 #
 # Environment: P2P_SSH, the ssh command (ssh -o BatchMode=yes -o ConnectTimeout=10);
@@ -200,6 +200,7 @@ on_versions() {
   bundle release.sh "$link"
   all_hosts "$folder" "$command" - --private "$private" "${@:4}"
   if [[ $command == rollback ]] && (($(grep -rl '^unknown ' "$WORK/told" | wc -l) == ${#HOSTS[@]})); then
+    [[ ! -e $version ]] || link="with today's content of '$version'"
     die "no host has a release $link, so nothing was rolled back; take the id from \`deploy.sh HOSTS status $folder\`"
   fi
 }

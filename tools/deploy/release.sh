@@ -13,7 +13,7 @@
 #   BAD may also be several whole ids, separated by commas, of which the current one counts.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
-# of `p2p fetch`. Before that line, a rollback prints "unknown BAD" if BAD is an id and the host has no such release.
+# of `p2p fetch`. Before that line, a rollback prints "unknown BAD" if BAD is one or more ids and the host has no such release.
 set -eu
 
 die() {
@@ -33,9 +33,11 @@ is_id_list() {
 
 # A release that was rolled back stays in the folder until the next deployment, so a repeated rollback still finds it.
 is_unknown_id() {
-  case $link in '' | *[!0-9a-f]*) return 1 ;; esac
-  set -- "$folder/releases/$link"*
-  [ ! -e "$1" ]
+  case $link in '' | *[!0-9a-f,]*) return 1 ;; esac
+  for id in $(printf '%s' "$link" | tr , ' '); do
+    set -- "$folder/releases/$id"*
+    [ ! -e "$1" ] || return 1
+  done
 }
 
 # Expands the short id in $link, or picks one of its ids. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
