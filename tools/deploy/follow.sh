@@ -51,11 +51,19 @@ said=$(printf '%s\n' "$LINK" | p2p releases - --stall-timeout 1 2>&1 >/dev/null)
 
 words=$(quoted "$FOLDER")
 has_key=
-while [ $# -gt 0 ]; do
-  [ "$1" != --cluster-key ] || has_key=yes
-  [ "$1" = -- ] || words="$words$(quoted "$1")"
+for word; do
   shift
+  [ "$word" != -- ] || continue
+  [ "$word" != --cluster-key ] || has_key=yes
+  words="$words$(quoted "$word")"
+  set -- "$@" "$word"
 done
+
+# Rejects a wrong flag before it stops a working follower. With valid flags, p2p ends at the invalid link.
+status=0
+said=$(echo none | p2p follow - --into "$FOLDER" "$@" 2>&1 >/dev/null) || status=$?
+[ "$status" != 2 ] || die 2 "$said"
+
 # A variable, because the flag would make the follower bypass the agent.
 environment=
 if [ -z "$has_key" ] && [ -e "$KEY" ]; then environment=" env$(quoted "P2P_CLUSTER_KEY=$KEY")"; fi

@@ -419,6 +419,9 @@ class OnManyHosts(Releases):
         follower.wait_line(follower.err, lambda line: "release 1 of app is current" in line)
         self.assertEqual((self.folder / "said").read_text(), "it's 100% $HOME")
         self.assertIn("not the link of a name", self.deploy("follow", self.app, "p2p://x", code=USAGE))
+        working = service.read_text()
+        self.assertIn("Unknown flag '--private'", self.deploy("follow", self.app, link, "--private", "keep", code=1))
+        self.assertEqual(service.read_text(), working)
 
     def test_what_is_run_after_the_switch_may_hold_any_character(self):
         self.env["P2P_PARALLEL"] = "1"
