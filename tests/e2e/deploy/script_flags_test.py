@@ -65,6 +65,15 @@ class Scripts(MockPrograms):
         self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
         self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
 
+    def test_a_rollback_by_a_path_fails_if_the_build_has_changed(self):
+        self.deploy("release", self.version(0)[1])
+        source, link, _ = self.version(1)
+        self.deploy("release", link)
+        (source / "test.log").write_text("passed\n")
+        self.assertIn("no host has a release with today's content", self.deploy("rollback", source, code=USAGE))
+        (source / "test.log").unlink()
+        self.assertIn("rolled back to", self.deploy("rollback", source))
+
     def test_a_rollback_passes_a_host_that_never_had_the_release(self):
         (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
         self.deploy("release", first)
@@ -223,8 +232,10 @@ class Playbooks(MockPrograms):
         return done.stdout + done.stderr
 
     def test_the_playbooks_install_their_script(self):
-        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        (source, first, old), (_, second, new) = (self.version(number) for number in range(2))
         self.play("release.yml", "rollback.yml", "--check", p2p_link=first, p2p_bad=new)
+        self.play("release.yml", "--check", "-e", f"p2p_path={source}")
+        self.assertIn("--limit", self.play("release.yml", "--limit", "web-1", "--check", "-e", f"p2p_path={source}", code=HOST_FAILED))
         self.assertFalse(self.installed.exists() or self.app.exists())
 
         self.play("release.yml", p2p_link=first)

@@ -1,7 +1,8 @@
 # Makes all hosts follow a name: each installs every new release by itself. See docs/names.md.
 #
-#   ansible-playbook -i inventory.ini follow.yml -e p2p_name_link='p2p://app@...' -e p2p_folder=/srv/app -e p2p_then='systemctl restart app'
+#   ansible-playbook -i inventory.ini follow.yml -e p2p_name_link='p2p://app@...' -e p2p_folder=/srv/app -e 'p2p_then="systemctl restart app"'
 #
+# Ansible splits the text of -e at spaces, so a hook needs both pairs of quotes.
 # p2p_shared, p2p_unshare and p2p_before are optional; see roles/p2p/defaults/main.yml.
 
 - name: Follow a name

@@ -49,7 +49,8 @@
 - name: Print the link, for hosts that fetch it later
   ansible.builtin.debug:
     var: p2p_published.stdout_lines[0]
+  when: not ansible_check_mode
 
 - name: Record the link
   ansible.builtin.set_fact:
-    p2p_published_link: "{{ p2p_published.stdout_lines[0] }}"
+    p2p_published_link: "{{ '' if ansible_check_mode else p2p_published.stdout_lines[0] }}"

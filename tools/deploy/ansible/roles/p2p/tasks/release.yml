@@ -14,7 +14,8 @@
       + (['--before', '$BEFORE_COMMAND'] if p2p_before else [])
       + (['--then', p2p_then] if p2p_then else []) + ['--'] + p2p_fetch_flags }}"
     # stdin keeps the link out of the process list.
-    stdin: "{{ p2p_link | default(hostvars[(groups['p2p_publishers'] | default([]) + ['localhost'])[0]].p2p_published_link) }}"
+    stdin: "{{ p2p_link | default(hostvars[(groups['p2p_publishers'] | default([]) + ['localhost'])[0]].p2p_published_link)
+      | mandatory('set p2p_link, or p2p_path with a --limit that includes the first publisher, or localhost if there is none') }}"
   # Ansible expands variables in argv once. This indirection leaves those within the command, such as $PWD, to its shell.
   environment: "{{ {'BEFORE_COMMAND': p2p_before} if p2p_before else {} }}"
   register: p2p_released
