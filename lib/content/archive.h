@@ -72,4 +72,9 @@ Status validate_archive(const Manifest& manifest);
 Bytes encode_archive(const Archive& archive);
 Result<Archive> decode_archive(ByteView bytes, const Manifest& manifest);
 
+// The mode without the access that only its group has.
+constexpr std::uint32_t with_group_as_others(std::uint32_t mode) {
+  return mode & (~070U | (mode & 07U) << 3);
+}
+
 }  // namespace p2p

@@ -30,7 +30,6 @@
 #include "mount/tree.h"
 #include "mount/waiting_thread.h"
 #include "os/rooted.h"
-#include "storage/files/access_policy.h"
 
 namespace p2p::mount {
 namespace {

@@ -12,11 +12,6 @@ using GroupNames = std::map<std::uint32_t, std::string>;
 // The groups of this user, by the source's ids; see storage/files/groups.h.
 using OwnGroups = std::map<std::uint32_t, std::uint32_t>;
 
-// The mode without the access that only its group has.
-constexpr std::uint32_t with_group_as_others(std::uint32_t mode) {
-  return mode & (~070U | (mode & 07U) << 3);
-}
-
 struct AccessPolicy {
   // An existing top folder keeps its ACL and its special bits, and never becomes more open.
   bool keeps_top = false;
