@@ -52,7 +52,7 @@ struct HandshakeConfig {
   PskList psks;
   // In order of preference. Tests shorten it; the default is what this machine can do.
   std::vector<Cipher> ciphers = available_ciphers();
-  // What the other side is told.
+  // The handshake announces these abilities to the other side.
   Abilities abilities = Abilities::own();
   // An initiator's psk is an invite's (crypto/invite_key.h), whose id follows the hint. A responder
   // also accepts the invites that are derived from its psks.

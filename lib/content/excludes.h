@@ -6,7 +6,7 @@
 
 namespace p2p {
 
-// What becomes of the files and folders that other users cannot read; see
+// The policy for files and folders that other users cannot read; see
 // content/private_entries.h. An archive has its modes instead.
 enum class PrivateEntries {
   kKeep,    // they are marked

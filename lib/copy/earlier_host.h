@@ -1,5 +1,4 @@
-// What `p2p cp` refuses to do with a participant that runs p2p 0.8.0, since the result would not be
-// safe. No I/O.
+// These checks refuse a `p2p cp` that would be unsafe with a participant on p2p 0.8.0. No I/O.
 #pragma once
 
 #include "copy/messages.h"

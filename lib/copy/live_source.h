@@ -57,7 +57,7 @@ class LiveSource {
   std::vector<std::string> vanished_, matched_excludes_;
   std::set<std::string> spared_extensions_;
   std::map<std::string, VersionTrust> open_files_;  // those that were open when they were last sent
-  // Of the latest offer, by entry and length. Most hosts have the same copy.
+  // Prefix hashes for the latest offer, by entry and length. Most hosts have the same copy.
   std::map<std::pair<std::size_t, std::uint64_t>, std::optional<Digest>> start_hashes_;
 };
 

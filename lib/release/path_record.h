@@ -43,7 +43,7 @@ struct ReleaseTree {
                                   const Manifest& manifest);
   std::size_t index_of(std::size_t entry) const { return first_entry + entry; }
   std::filesystem::path shown(std::size_t index) const { return root / paths[index].name; }
-  // Of all paths, with their metadata.
+  // Returns the state of each path, with its metadata.
   Result<std::vector<PathState>> states() const;
 
   std::filesystem::path root;  // the release, or the folder above a single file

@@ -72,7 +72,7 @@ struct Request {
   // stands for.
   std::vector<Item> items = {};
   bool is_image = false;
-  // Of an image: the Unix time at which its name stood for these items. A stored request for a
+  // The Unix time at which an image's name resolved to these items. A stored request for a
   // content may have 1 here, which is signed but has no effect.
   std::int64_t resolved = 0;
   // For display. Empty if an earlier version made the request: for the operator, or before 0.3.0

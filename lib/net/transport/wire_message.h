@@ -13,7 +13,7 @@ namespace p2p::net {
 
 enum class Family : std::uint8_t { kAnnounce = 1, kSwarm = 2, kParallelConnections = 3 };
 
-// What the two ends of a connection say about its strands (net/connection/parallel_connections.h).
+// Control messages for the strands of a connection (net/connection/parallel_connections.h).
 // A message's number is its place in ParallelMessage, from 1.
 
 // "Dial so many more", from the side that was dialled itself.

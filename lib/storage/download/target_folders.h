@@ -45,7 +45,7 @@ class TargetFolders {
   Status prepare(bool replaces);
   // A descriptor that is valid until the next call. A read-only folder is writable until finish().
   Result<int> open_for_change(std::string_view folder);
-  // What the folder decides for its new entries.
+  // Returns the group and default ACL that new entries inherit from `folder`.
   Result<Heritage> heritage(std::string_view folder);
   // For a staged tree, before finish(): gives each folder its group, as a new one.
   Status give_groups(const Heritage& inherited);

@@ -15,7 +15,7 @@ GroupNames group_names(const Manifest& manifest);
 // Finds the source's groups among this user's: by name, or by number where a side has none.
 OwnGroups match_own_groups(const GroupNames& source);
 
-// What a folder at the destination decides for its new entries.
+// The group and default ACL that new entries inherit from a folder at the destination.
 struct Heritage {
   std::optional<gid_t> group = std::nullopt;  // of a setgid folder
   bool has_acl = false;  // they get a default ACL, whose mask their group bits are

@@ -33,7 +33,7 @@ struct Permissions {
 // Whether `wanted` lets in somebody but the owner whom `existing` keeps out, by its mode, its group
 // or its ACL.
 bool gives_more_access(const Metadata& wanted, const Metadata& existing);
-// Whoever may read a file could run a copy of it, so an execute bit is no gain.
+// An execute bit gives no more access, since a user who can read a file can run a copy of it.
 inline std::uint32_t with_execute_for_readers(std::uint32_t mode) {
   return mode | (mode & 0444) >> 2;
 }

@@ -1,4 +1,4 @@
-// Whoever can open an agent's socket can read all of its store, also private files.
+// Any user with access to an agent's socket can read its whole store, including private files.
 #pragma once
 
 #include "client/client.h"
