@@ -241,6 +241,8 @@ Status Deployment::prepare_current() {
     P2P_TRY(tolerate_if_following(linked));
     if (skipped_command_) return run_command();
     if (!will_run_command()) {
+      if (!options_.command.empty() && !options_.restores)
+        net::log_info("skipping --then, since this release is current already");
       restore_pins([this] { finish(repairs_current_ ? Outcome::kSwitched : Outcome::kUnchanged); });
       return {};
     }
@@ -450,10 +452,12 @@ bool Deployment::will_run_command() const {
 
 // The release does not change until all the data is there.
 Status Deployment::collect_for_use() {
+  P2P_SET(sharing_.ended, begin_unsharing(folder_, id_, sharing_.ended, hooks_of(options_)));
+  repairs_current_ |= folder_.current() == id_ && would_change_links(folder_, id_, sharing_);
+
   RepairOrder order = to_restore_;
   if (will_run_command()) order.then = options_.command;
   for (const SharedPath& each : sharing_.paths) order.shared.push_back(each.path);
-  P2P_SET(sharing_.ended, begin_unsharing(folder_, id_, sharing_.ended, hooks_of(options_)));
   order.unshared = sharing_.ended;
   if (order.is_empty()) return on_collected({nullptr});
 
@@ -745,7 +749,9 @@ Status Deployment::link_shared(std::function<Status(const Status&)> then) {
   if (folder_.current() == id_ && !(has_flags && has_paths)) return then({});
   run_job(
       thread_,
-      [folder = folder_, id = id_, sharing = sharing_, restore = options_.restore]() mutable {
+      [folder = folder_, id = id_, sharing = sharing_, restore = options_.restore,
+       needs_command = repairs_current_ && !options_.command.empty()]() mutable -> Status {
+        if (needs_command) P2P_TRY(folder.mark_command_pending());
         return link_shared_paths(folder, id, sharing, restore);
       },
       lifetime_.guard(

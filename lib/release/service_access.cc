@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 #include <set>
@@ -29,14 +30,24 @@ constexpr const char* kRootOnly = "root-only";
 
 // Whether no more than this user and its primary group can read it. Somebody has chosen any other
 // group, or an ACL, to let the service in.
+bool is_closed(const Metadata& metadata, bool is_folder) {
+  if ((metadata.mode & (is_folder ? S_IXOTH : S_IROTH)) != 0 || metadata.uid != geteuid())
+    return false;
+  return (metadata.mode & (is_folder ? S_IXGRP : S_IRGRP)) == 0 ||
+         (metadata.gid == getegid() &&
+          std::ranges::count(metadata.xattrs, kAccessAcl, &Xattr::name) == 0);
+}
+
 bool is_closed(int parent, const std::string& name, const struct stat& status,
                const fs::path& shown) {
+  Metadata metadata{status.st_mode & ALLPERMS, status.st_uid, status.st_gid};
   const bool is_folder = S_ISDIR(status.st_mode);
-  if ((!is_folder && !S_ISREG(status.st_mode)) ||
-      (status.st_mode & (is_folder ? S_IXOTH : S_IROTH)) != 0 || status.st_uid != geteuid())
-    return false;
-  return (status.st_mode & (is_folder ? S_IXGRP : S_IRGRP)) == 0 ||
-         (status.st_gid == getegid() && read_acl(parent, name, shown).value_or("").empty());
+  if ((!is_folder && !S_ISREG(status.st_mode)) || !is_closed(metadata, is_folder)) return false;
+
+  // Few paths get here, so few cost this call.
+  if (std::string acl = read_acl(parent, name, shown).value_or(""); !acl.empty())
+    metadata.xattrs.push_back({kAccessAcl, std::move(acl)});
+  return is_closed(metadata, is_folder);
 }
 
 // Finds the closed paths of a release, and gives them to `owner` unless that is root.
@@ -59,10 +70,6 @@ class ClosedPaths {
 
   Status visit(const fs::path& path) { return visit(AT_FDCWD, path, path); }
 
-  // The outermost one; empty if there is none.
-  const fs::path& example() const { return example_; }
-
- private:
   Status visit(int parent, const std::string& name, const fs::path& shown) {
     const Fd fd(openat(parent, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct stat status {};
@@ -76,6 +83,10 @@ class ClosedPaths {
     return system_error("set the owner of", shown, errno);
   }
 
+  // The outermost one; empty if there is none.
+  const fs::path& example() const { return example_; }
+
+ private:
   const uid_t owner_;
   fs::path example_;
 };
@@ -104,12 +115,11 @@ Status record_owners(const ReleasesFolder& folder, const ContentId& id, const Ma
   P2P_ASSIGN(auto record, PathRecord::load(folder, id, tree));
   if (!record) return {};
   const uid_t owner = service_user(folder);
-  const auto give = [owner](Metadata& metadata) {
-    if (metadata.uid == 0 && (metadata.mode & S_IROTH) == 0 &&
-        (metadata.gid == getegid() || (metadata.mode & S_IRGRP) == 0))
-      metadata.uid = owner;
-  };
-  for (PathRecord::Path& path : record->paths) {
+  for (std::size_t i = 0; i < record->paths.size(); ++i) {
+    const auto give = [&](Metadata& metadata) {
+      if (is_closed(metadata, tree.paths[i].kind == PathKind::kFolder)) metadata.uid = owner;
+    };
+    PathRecord::Path& path = record->paths[i];
     if (path.access) give(*path.access);
     if (!path.hooks.empty()) give(path.original.metadata);
   }
@@ -165,6 +175,11 @@ Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Ma
                 "`, `chown -R USER ", shell_word(folder.shared().string()),
                 "` if that exists, and deploy again");
   return write_file_atomically(folder.beside(id, kRootOnly), std::string(), {.mode = 0644});
+}
+
+Status give_if_closed(const ReleasesFolder& folder, int parent, const std::string& name,
+                      const fs::path& shown) {
+  return ClosedPaths(service_user(folder)).visit(parent, name, shown);
 }
 
 Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_command) {

@@ -17,7 +17,12 @@ namespace p2p::release {
 Status admit_service(const ReleasesFolder& folder, const ContentId& id, const Manifest& manifest,
                      Restore restore);
 
-// Makes up for that in the releases with such a warning, once the folder has another owner.
+// Root gives a path that it has just made to the owner of the deployment's folder, if only root can
+// read it. Does not follow a symlink.
+Status give_if_closed(const ReleasesFolder& folder, int parent, const std::string& name,
+                      const std::filesystem::path& shown);
+
+// Repeats admit_service() in the releases with its warning, once the folder has another owner.
 // Returns whether the current release has changed, whose command is then pending if `has_command`.
 Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_command);
 

@@ -11,6 +11,7 @@
 #include <functional>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/shell_word.h"
 #include "content/private_entries.h"
@@ -19,6 +20,7 @@
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "release/release_check.h"
+#include "release/service_access.h"
 #include "storage/files/folders.h"
 #include "storage/files/holes.h"
 #include "storage/files/metadata.h"
@@ -86,34 +88,38 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, Keeps keeps,
   return {};
 }
 
-// Gives `name`, and all below it, to the owner and group of `model`. A folder comes after its
-// entries, since its new owner could replace them.
-Status give_tree(int folder, const std::string& name, const struct stat& model,
-                 const fs::path& shown) {
-  if (const Opened inner = try_open_beneath(folder, name, O_RDONLY | O_DIRECTORY, 0); inner.fd) {
+using GiveEntry = std::function<Status(int parent, const std::string& name, const fs::path& shown)>;
+
+// Gives away `name`, and all below it. A folder comes after its entries, since its new owner could
+// replace them.
+Status give_tree(int parent, const std::string& name, const fs::path& shown,
+                 const GiveEntry& give) {
+  if (const Opened inner = try_open_beneath(parent, name, O_RDONLY | O_DIRECTORY, 0); inner.fd) {
     P2P_ASSIGN(const std::vector<Listed> entries, list_folder(inner.fd, shown));
     for (const Listed& each : entries)
-      P2P_TRY(give_tree(inner.fd.get(), each.name, model, shown / each.name));
+      P2P_TRY(give_tree(inner.fd.get(), each.name, shown / each.name, give));
   }
-
-  const bool is_given =
-      fchownat(folder, name.c_str(), model.st_uid, model.st_gid, AT_SYMLINK_NOFOLLOW) == 0;
-  return is_given || is_refused_by_file_system(errno)
-             ? Status()
-             : system_error("set the owner of", shown, errno);
+  return give(parent, name, shown);
 }
 
-// Gives the new path `inner` to the owner and group of `top`, unless a symlink leads to it.
-Status give_to_owner_of(const fs::path& top, const fs::path& inner) {
+// Gives the new path `inner` to the owner and group of `top`, unless a symlink leads to it. Below a
+// folder of root's, only private paths change their owner, as in a release.
+Status give_to_owner_of(const ReleasesFolder& folder, const fs::path& top, const fs::path& inner) {
   const Fd root = open_folder(top);
   struct stat model {};
   if (!root || fstat(root.get(), &model) != 0) return system_error("open the folder", top, errno);
-  // An archive's owners stay where root itself runs the application.
-  if (model.st_uid == 0 && model.st_gid == 0) return {};
 
+  const auto give = [&](int parent, const std::string& name, const fs::path& shown) -> Status {
+    // An archive's owners stay where root itself runs the application.
+    if ((model.st_uid != 0 || model.st_gid != 0) &&
+        fchownat(parent, name.c_str(), model.st_uid, model.st_gid, AT_SYMLINK_NOFOLLOW) != 0 &&
+        !is_refused_by_file_system(errno))
+      return system_error("set the owner of", shown, errno);
+    return model.st_uid == 0 ? give_if_closed(folder, parent, name, shown) : Status();
+  };
   FolderCursor cursor(root.get());
   const int parent = cursor.open(inner.parent_path().native());
-  if (parent >= 0) return give_tree(parent, inner.filename(), model, top / inner);
+  if (parent >= 0) return give_tree(parent, inner.filename(), top / inner, give);
   return is_missing_or_other(errno) ? Status() : system_error("open", top / inner, errno);
 }
 
@@ -227,7 +233,7 @@ bool is_shared(const ReleasesFolder& folder, const ContentId& id, const fs::path
 }
 
 // The paths of shared/ at which the release has a symlink.
-Result<std::vector<fs::path>> find_symlinks(const ReleasesFolder& folder, const ContentId& id) {
+Result<std::vector<fs::path>> find_symlinks(const ReleasesFolder& folder, const fs::path& release) {
   std::vector<fs::path> found;
   std::error_code failure, ignored;
   for (fs::recursive_directory_iterator
@@ -235,7 +241,7 @@ Result<std::vector<fs::path>> find_symlinks(const ReleasesFolder& folder, const 
        end;
        !failure && each != end; each.increment(failure)) {
     fs::path path = each->path().lexically_relative(folder.shared());
-    const fs::file_status status = fs::symlink_status(folder.path_of(id) / path, ignored);
+    const fs::file_status status = fs::symlink_status(release / path, ignored);
     if (!fs::is_directory(status)) each.disable_recursion_pending();
     if (fs::is_symlink(status)) found.push_back(std::move(path));
   }
@@ -326,11 +332,28 @@ Result<SharedList> shared_list_of(const ReleasesFolder& folder, const ContentId&
   if (recorded) return SharedList{*std::move(recorded)};
 
   SharedList list;
-  P2P_ASSIGN(const std::vector<fs::path> symlinks, find_symlinks(folder, id));
+  P2P_ASSIGN(const std::vector<fs::path> symlinks, find_symlinks(folder, folder.path_of(id)));
   for (const fs::path& path : symlinks) {
     const LinkMaker maker = guess_link_maker(folder, id, path, hooks);
     if (maker == LinkMaker::kP2p) list.paths.push_back({path});
     if (maker == LinkMaker::kUnknown) list.doubtful.push_back(path);
+  }
+  return list;
+}
+
+// The release of another tool, such as Capistrano, has its own symlinks into shared/. A hook that
+// was written to make the same ones must not find them.
+Result<SharedList> shared_list_of_other_tool(const ReleasesFolder& folder, HookFlags hooks) {
+  SharedList list;
+  std::error_code ignored;
+  const fs::path release = fs::canonical(folder.path() / "current", ignored);
+  if (release.empty()) return list;
+
+  P2P_ASSIGN(const std::vector<fs::path> symlinks, find_symlinks(folder, release));
+  for (const fs::path& path : symlinks) {
+    if (!is_linked(folder, release, path)) continue;
+    hooks.has_before || hooks.has_then ? list.doubtful.push_back(path)
+                                       : list.paths.push_back({path});
   }
   return list;
 }
@@ -340,12 +363,18 @@ class SharedLinker {
   SharedLinker(ReleasesFolder& folder, const ContentId& id, Restore restore)
       : folder_(folder), id_(id), hands_over_(geteuid() == 0 && restore != Restore::kAll) {}
 
-  Status run(const Sharing& sharing) {
+  // Returns the paths that are to be symlinks, if all of them can be.
+  Result<std::vector<SharedPath>> plan(const Sharing& sharing) const {
     // The current release has its own paths already, as its application and hooks have left them.
     std::vector<SharedPath> paths = sharing.paths;
     if (folder_.current() == id_) std::erase_if(paths, std::mem_fn(&SharedPath::is_inherited));
     for (const SharedPath& each : paths)
       if (const Status allowed = check(each); !allowed) return refusal(each, allowed.error());
+    return paths;
+  }
+
+  Status run(const Sharing& sharing) {
+    P2P_ASSIGN(std::vector<SharedPath> paths, plan(sharing));
     const std::vector<SharedPath> all = with_own_paths(sharing);
 
     for (const fs::path& path : sharing.ended)
@@ -488,7 +517,7 @@ class SharedLinker {
                                manifest_ && manifest_->archive ? of_archive : Keeps::kNothing,
                                is_in_private_folder(path) ? S_IRWXU : ALLPERMS));
       if (hands_over_)
-        P2P_TRY(give_to_owner_of(folder_.shared(), path.parent_path() / kSharedCopyName));
+        P2P_TRY(give_to_owner_of(folder_, folder_.shared(), path.parent_path() / kSharedCopyName));
       P2P_TRY(sync_file_system(parent.get(), staged));
       if (rename_without_replacing(parent.get(), kSharedCopyName, parent.get(),
                                    data.filename().c_str()) != 0)
@@ -507,7 +536,7 @@ class SharedLinker {
     const auto create = [this](const fs::path& top, const fs::path& path) -> Status {
       if (mkdir((top / path).c_str(), ACCESSPERMS) != 0)
         return errno == EEXIST ? Status() : system_error("create", top / path, errno);
-      return hands_over_ ? give_to_owner_of(top, path) : Status();
+      return hands_over_ ? give_to_owner_of(folder_, top, path) : Status();
     };
 
     P2P_TRY(create(folder_.path(), folder_.shared().filename()));
@@ -578,8 +607,8 @@ Result<Sharing> Sharing::parse(const std::vector<std::string>& shared,
 Result<Sharing> inherit_shared_paths(const ReleasesFolder& folder, Sharing flags, HookFlags hooks,
                                      bool is_strict) {
   const auto current = folder.current();
-  if (!current) return flags;
-  P2P_ASSIGN(SharedList list, shared_list_of(folder, *current, hooks));
+  P2P_ASSIGN(SharedList list, current ? shared_list_of(folder, *current, hooks)
+                                      : shared_list_of_other_tool(folder, hooks));
   const auto is_decided = [&](const fs::path& path) {
     return std::ranges::count(flags.ended, path) > 0 ||
            std::ranges::any_of(flags.paths, [&](const SharedPath& named) {
@@ -587,13 +616,17 @@ Result<Sharing> inherit_shared_paths(const ReleasesFolder& folder, Sharing flags
            });
   };
 
-  for (const fs::path& path : list.doubtful)
-    if (is_strict && !is_decided(path))
-      return usage_error("cannot tell whether --shared or a hook has linked ", path.string(),
-                         " of the current release, which an earlier version has installed. Pass "
-                         "--shared ",
-                         shell_word(path.string()), ", or --unshare ", shell_word(path.string()),
-                         " if a hook makes that symlink");
+  std::erase_if(list.doubtful, is_decided);
+  if (is_strict && !list.doubtful.empty()) {
+    std::ranges::sort(list.doubtful);
+    std::string advice;
+    for (const fs::path& path : list.doubtful)
+      absl::StrAppend(&advice, " --shared ", shell_word(path.string()));
+    return usage_error("the current release, which ",
+                       current ? "an earlier version" : "another tool",
+                       " has installed, has symlinks into shared/. To keep them, pass", advice,
+                       ". Write --unshare instead for one that a hook makes, or that is to end");
+  }
 
   for (SharedPath& each : list.paths) {
     if (is_decided(each.path)) continue;
@@ -623,6 +656,16 @@ Result<std::vector<fs::path>> begin_unsharing(const ReleasesFolder& folder, cons
   return own;
 }
 
+bool would_change_links(ReleasesFolder& folder, const ContentId& id, const Sharing& sharing) {
+  const auto is_new = [&](const SharedPath& each) {
+    return !each.is_inherited && !is_linked(folder, folder.path_of(id), each.path);
+  };
+  const auto is_ending = [&](const fs::path& path) { return is_shared(folder, id, path); };
+  return (std::ranges::any_of(sharing.paths, is_new) ||
+          std::ranges::any_of(sharing.ended, is_ending)) &&
+         SharedLinker(folder, id, Restore::kUnprivileged).plan(sharing).has_value();
+}
+
 Status link_shared_paths(ReleasesFolder& folder, const ContentId& id, const Sharing& sharing,
                          Restore restore) {
   return SharedLinker(folder, id, restore).run(sharing);
@@ -631,7 +674,7 @@ Status link_shared_paths(ReleasesFolder& folder, const ContentId& id, const Shar
 void warn_of_lost_links(const ReleasesFolder& folder, const ContentId& earlier, const ContentId& id,
                         const std::vector<fs::path>& ended) {
   std::error_code ignored;
-  for (const fs::path& path : find_symlinks(folder, earlier).value_or({}))
+  for (const fs::path& path : find_symlinks(folder, folder.path_of(earlier)).value_or({}))
     if (std::ranges::count(ended, path) == 0 && is_linked(folder, folder.path_of(earlier), path) &&
         !fs::equivalent(folder.path_of(id) / path, folder.shared() / path, ignored))
       net::log_warn("this release does not use ", (folder.shared() / path).string(),

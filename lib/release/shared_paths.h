@@ -33,8 +33,8 @@ struct HookFlags {
 };
 
 // Adds the shared paths of the current release to `flags`. A hook that makes its own symlink into
-// shared/ must not find one, so an earlier version's symlink counts only if p2p has made it. If
-// that cannot be told, `is_strict` makes it an error. Blocks.
+// shared/ must not find one, so the symlink of an earlier version or another tool counts only if no
+// hook makes it. If that cannot be told, `is_strict` makes it an error. Blocks.
 Result<Sharing> inherit_shared_paths(const ReleasesFolder& folder, Sharing flags, HookFlags hooks,
                                      bool is_strict);
 
@@ -43,6 +43,9 @@ Result<Sharing> inherit_shared_paths(const ReleasesFolder& folder, Sharing flags
 Result<std::vector<std::filesystem::path>> begin_unsharing(
     const ReleasesFolder& folder, const ContentId& id,
     const std::vector<std::filesystem::path>& ended, HookFlags hooks);
+
+// Whether link_shared_paths() would make or remove a symlink in the current release. Blocks.
+bool would_change_links(ReleasesFolder& folder, const ContentId& id, const Sharing& sharing);
 
 // Checks all paths before it changes any. Repeating it completes an interrupted call. Needs the
 // folder's lock, and blocks. Unless it restores all owners, root gives the paths that it creates to

@@ -232,6 +232,27 @@ class Shared(Applications):
         (other / "log/app.log").unlink()
         self.assertIn(f"has not installed {other}", self.deploy("release", 1, *SHARED))
 
+    def install_as_capistrano(self):
+        (self.shared / "log").mkdir(parents=True)
+        (self.shared / "config").mkdir()
+        (self.shared / "config/.env").write_text("production")
+        (other := self.app / "releases/20270101/config").mkdir(parents=True)
+        for name in ("log", "config/.env"):
+            (other.parent / name).symlink_to(self.shared / name)
+        self.current.symlink_to(other.parent)
+
+    def test_the_shared_paths_of_another_tool_stay(self):
+        self.install_as_capistrano()
+        self.two_releases()
+        self.assertEqual(((self.current / "config/.env").read_text(), (self.current / "log").resolve()), ("production", self.shared / "log"))
+
+    def test_a_hook_may_be_meant_to_make_those_symlinks(self):
+        self.install_as_capistrano()
+        hook = ("--before", "rm -r log && ln -s ../../shared/log log")
+        self.assertIn("pass --shared config/.env --shared log. ", self.deploy("release", 1, *hook, code=USAGE))
+        self.deploy("release", 1, "--shared", "config/.env", "--unshare", "log", *hook)
+        self.assertEqual(((self.current / "config/.env").read_text(), (self.current / "log").resolve()), ("production", self.shared / "log"))
+
     def test_shared_paths_stay_until_they_are_ended(self):
         self.deploy("release", 1, *SHARED)
         for action, number, *flags in (("release", 2), ("release", 3, "--shared", "db/"), ("rollback", 3), ("release", 4)):

@@ -193,7 +193,7 @@ class SharedPathsOfLastRelease(Kept, WithLastRelease):
 
     def test_the_user_says_whose_a_doubtful_symlink_is(self):
         self.install("--shared", "db/", *MIGRATE)
-        self.assertIn("Pass --shared db, or --unshare db", self.deploy("release", 2, *MIGRATE, code=USAGE))
+        self.assertIn("pass --shared db. Write --unshare", self.deploy("release", 2, *MIGRATE, code=USAGE))
         self.deploy("release", 2, "--shared", "db", *MIGRATE)
         self.deploy("release", 3, *MIGRATE)
         self.assertTrue((self.current / "db").is_symlink())

@@ -53,6 +53,17 @@ class Restarts(Service):
                 self.assertEqual([self.outcome("release", 1, "--overwrite", *self.hook) for _ in range(2)], ["released", "unchanged"])
                 self.assertEqual(self.running.read_text(), "1\n1\nx\n")
 
+    def test_a_change_of_the_shared_paths_needs_the_hook(self):
+        self.deploy("release", 1, *self.hook)
+        for flags in (("--shared", "db/"), ("--unshare", "db")):
+            self.running.unlink()
+            self.fail_hook("release", 1, *flags)
+            self.assertEqual([self.outcome("release", 1, *flags, *self.hook) for _ in range(2)], ["released", "unchanged"])
+            self.assertEqual(self.running.read_text(), "1\n1\nx\n")
+
+        self.deploy("release", 1, "--shared", "missing", *self.hook, code=FAILED)
+        self.assertIn("skipping --then", self.deploy("release", 1, *self.hook))
+
     def test_a_touched_file_needs_no_hook(self):
         self.deploy("release", 1, *self.hook)
         (self.current / "server").touch()
@@ -118,6 +129,14 @@ class Access(Service):
         self.assertEqual([self.outcome("release", 1, *self.hook) for _ in range(2)], ["released", "unchanged"])
         self.assertEqual(self.access("current/config/.env", "current/server"), [(SERVICE, 0o600), (0, 0o644)])
         self.assertEqual(self.running.read_text(), "1\n1\nx\n")
+
+    def test_private_files_are_handed_over_in_a_shared_folder_of_root(self):
+        self.shared.mkdir()
+        os.chown(self.app, SERVICE, SERVICE)
+        (self.build(1) / "config/.env").chmod(0o600)
+        (self.build(1) / "log/README").chmod(0o600)
+        self.assertNotIn("warning", self.deploy("release", 1, "--shared", "config/.env", "--shared", "log"))
+        self.assertEqual(self.access("current/config/.env", "current/log/README", "current/log"), 2 * [(SERVICE, 0o600)] + [(0, 0o755)])
 
     def test_root_keeps_what_a_hook_has_closed(self):
         os.chown(self.app, SERVICE, SERVICE)
