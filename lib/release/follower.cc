@@ -104,6 +104,13 @@ bool is_current_gone(const ReleasesFolder& folder) {
   return !std::filesystem::exists(folder.path() / "current", failure) && !failure;
 }
 
+// admit_service() leaves this marker; see release/service_access.h.
+bool is_current_root_only(const ReleasesFolder& folder) {
+  const std::optional<ContentId> id = folder.current();
+  std::error_code ignored;
+  return id && std::filesystem::exists(folder.beside(*id, "root-only"), ignored);
+}
+
 Result<Signer> load_or_create_host_key(const std::filesystem::path& path) {
   P2P_ASSIGN(const auto text, read_replaceable_file(path, kMaxHostKeyBytes));
   if (text) {
@@ -426,6 +433,7 @@ void Follower::act(const SaveMemory& action) {
 void Follower::act(const SendReport& action) {
   HostReport report = action.report;
   report.name = host_name();
+  report.is_root_only = is_current_root_only(folder_.releases);
   const bool is_same_state = reported_.since != 0 && report.release == reported_.release &&
                              report.state == reported_.state;
   report.since = is_same_state ? reported_.since : unix_time();

@@ -23,7 +23,7 @@ constexpr std::array kReportFlags = {
     &HostReport::is_canary,       &HostReport::is_starting,    &HostReport::has_stopped,
     &HostReport::has_rejected,    &HostReport::is_newcomer,    &HostReport::is_forked,
     &HostReport::is_failing,      &HostReport::is_unconfirmed, &HostReport::was_healthy,
-    &HostReport::has_just_joined, &HostReport::is_exempt};
+    &HostReport::has_just_joined, &HostReport::is_exempt,      &HostReport::is_root_only};
 
 Digest signed_text(ByteView text) {
   return Hasher::derive("p2p 1 host report").update(text).finish();

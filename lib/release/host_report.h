@@ -97,6 +97,7 @@ struct HostReport {
   bool is_forked = false;        // the name's history lacks its release
   bool is_failing = false;       // on the earlier release that it runs
   bool is_exempt = false;        // it did not have to switch, or has been flaky since before it did
+  bool is_root_only = false;     // only root can read some paths of its current release
   std::string output = {};       // kFailed: the end of the command's or check's output
 
   bool is_unsteady() const {

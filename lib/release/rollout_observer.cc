@@ -148,6 +148,8 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
       ++progress.current;
     else
       progress.pending.push_back(report);
+    if (!is_down && report.is_root_only && report.runs == release_.number)
+      progress.root_only.push_back(report);
 
     const bool may_recover =
         (will_retry(report) || report.is_exempt) && now - host.state_since < kHostSilence;

@@ -25,6 +25,7 @@ struct RolloutProgress {
   std::vector<HostReport> failed, pending, down;  // the other hosts
   std::size_t troubled = 0;  // those of `failed` that are HostStanding::kTroubled
   std::set<HostId> silent;   // the other hosts that are not up, whatever they have last reported
+  std::vector<HostReport> root_only;  // the hosts that run it with paths that only root can read
   // Once it is rolled out: a host has only just failed, and its first retry is still to come.
   bool awaits_retry = false;
   // In the canary stage: its length, and how much of it the running canaries have completed.

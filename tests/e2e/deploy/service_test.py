@@ -119,6 +119,29 @@ class Access(Service):
         self.assertEqual(self.access("current/config/.env", "current/server"), [(SERVICE, 0o600), (0, 0o644)])
         self.assertEqual(self.running.read_text(), "1\n1\nx\n")
 
+    def test_the_publisher_learns_that_only_root_can_read(self):
+        (self.build(1) / "config/.env").chmod(0o600)
+        self.start_cluster()
+        self.publisher.env["P2P_PUBLISH_PRIVATE"] = "keep"
+        name = self.serve_name(self.build(1))[1]
+
+        def assert_reported(hosts):
+            listed, waited = (self.publisher.run("releases", name, "--json", *flags).json_lines()[-1] for flags in ([], ["--wait"]))
+            self.assertEqual((sum(host["root_only"] for host in listed["hosts"]), len(waited["root_only_hosts"])), (hosts, hosts))
+            for flags in ([], ["--wait"]):
+                self.assertEqual(self.publisher.run("releases", name, *flags).error_text().count("warning: only root can read"), hosts)
+
+        wait_release(follower := self.web.follow(name, self.app), 1)
+        self.publisher.run("releases", name, "--wait")
+        assert_reported(1)
+
+        os.chown(self.app, SERVICE, SERVICE)
+        follower.stop()
+        wait_release(self.web.follow(name, self.app), 1)
+        self.publisher.run("releases", name, "--wait")
+        assert_reported(0)
+        self.assertEqual(self.access("current/config/.env"), [(SERVICE, 0o600)])
+
     def test_root_keeps_what_a_hook_has_closed(self):
         os.chown(self.app, SERVICE, SERVICE)
         for _ in range(2):

@@ -69,6 +69,7 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
                        {"output", host.output},
                        {"canary", host.is_canary},
                        {"forked", host.is_forked},
+                       {"root_only", host.is_root_only},
                        {"stopped", host.has_stopped}});
   const auto left = probation_left(release, state);
   return {{"number", release.number},
@@ -167,7 +168,9 @@ Result<int> list_releases(const ReleasesOptions& options) {
   const auto print_line = [](const auto&... parts) {
     print(net::terminal_text(absl::StrCat(parts...)) + "\n");
   };
+  std::vector<HostReport> root_only;
   for (const ListedHost& host : hosts) {
+    if (host.is_root_only && !host.is_down && !host.has_stopped) root_only.push_back(host);
     if (host.has_failed && ++shown <= kShownFailures)
       print_line(host.name, ": release ", host.number, " failed, ", host.why,
                  host.output.empty() ? "" : ": ", host.output.substr(host.output.rfind('\n') + 1));
@@ -192,6 +195,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
       left > Duration::zero() && releases.back().state != ReleaseState::kFailed)
     print_line("release ", releases.back().number, ": its probation ends in ",
                format_duration(*left));
+  warn_of_root_only(std::move(root_only));
   release::warn_if_stale(link, state.releases);
   return kOk;
 }

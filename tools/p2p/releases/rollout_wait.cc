@@ -96,6 +96,15 @@ int time_out(const std::string& message) {
   return kTimedOut;
 }
 
+void warn_of_root_only(std::vector<HostReport> hosts) {
+  if (hosts.empty()) return;
+  for (HostReport& host : hosts) host.why.clear();
+  net::log_warn("only root can read some files of the current release on ", names_text(hosts),
+                ". If your service runs as another user, run `chown USER FOLDER` there for the "
+                "folder of --into, `chown -R USER FOLDER/shared` if that exists, and restart the "
+                "follower");
+}
+
 RolloutDisplay::RolloutDisplay(std::string name, const Release& release, bool json,
                                Tolerance tolerance)
     : name_(std::move(name)), json_(json), tolerance_(tolerance) {
@@ -107,7 +116,8 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
   const bool is_news = progress.text != last_.text || now >= repeat_at_;
   const bool has_passed = last_.release.canary && progress.release.state == ReleaseState::kPromoted;
   last_ = progress;
-  for (std::vector<HostReport>* hosts : {&last_.failed, &last_.pending, &last_.down})
+  for (std::vector<HostReport>* hosts :
+       {&last_.failed, &last_.pending, &last_.down, &last_.root_only})
     std::ranges::sort(*hosts, {}, &HostReport::name);
   if (has_passed)
     net::log_info("release ", last_.release.number, " of ", name_, " has passed its canary stage");
@@ -129,12 +139,14 @@ int RolloutDisplay::finish() {
                   {"exit_code", static_cast<int>(ending.code)},
                   {"failed_hosts", hosts_json(last_.failed, last_)},
                   {"pending_hosts", hosts_json(last_.pending, last_)},
-                  {"down_hosts", hosts_json(last_.down, last_)}});
+                  {"down_hosts", hosts_json(last_.down, last_)},
+                  {"root_only_hosts", hosts_json(last_.root_only, last_)}});
     if (ending.code != kOk) event["cause"] = json_cause(ending.code);
     print_json_event(event);
   }
   name_hosts(last_.failed, last_);
   name_hosts(late_hosts(last_), last_);
+  warn_of_root_only(last_.root_only);
   const std::string text = closing_text(name_, last_, tolerance_);
   ending.code == kOk ? net::log_info(text) : net::log_error(text);
   return ending.code;

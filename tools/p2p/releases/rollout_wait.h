@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "release/wait_rules.h"
 #include "tools/p2p/commands.h"
@@ -18,6 +19,10 @@ Result<Tolerance> read_tolerance(const WaitOptions& options);
 
 // Reports a timeout before there is a rollout to wait for. Returns kTimedOut.
 int time_out(const std::string& message);
+
+// Names the hosts on which only root can read some files, and the remedy. That is no failure, since
+// their service may run as root.
+void warn_of_root_only(std::vector<HostReport> hosts);
 
 class RolloutDisplay {
  public:
