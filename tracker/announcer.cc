@@ -212,9 +212,11 @@ void Announcer::set_report(FollowerReport report, Time now) {
   announce_to_all();
 }
 
+// An owner that has refused gets the change with the retry. It counts refused announces too, and
+// would close the connection of a follower that reported every change in a burst of releases.
 void Announcer::announce_to_all() {
   for (OwnerLink& link : links_) {
-    if (link.state == State::kConnected)
+    if (link.state == State::kConnected && (link.accepted || link.awaiting))
       announce(link, link.accepted ? Event::kNone : Event::kStarted);
     if (link.state == State::kResting) connect(link);
   }

@@ -380,6 +380,23 @@ TEST_CASE("an owner that goes on refusing is asked less and less, up to the inte
   CHECK(f.tick() <= kHungryInterval);
 }
 
+TEST_CASE("after a refusal a new record waits for the retry") {
+  Fixture f;
+  f.connect();
+  f.answer();
+  f.announcer.set_word(Bytes(1), f.now);
+  f.announces();
+  f.announcer.on_message(0, Refusal{kSwarm, "too many announces"}, f.now);
+
+  f.announcer.set_word(Bytes(2), f.now);
+  f.announcer.set_word(Bytes(3), f.now);
+  CHECK(f.announces().empty());
+  CHECK(f.tick() <= kHungryInterval);
+  const auto sent = f.announces();
+  REQUIRE(sent.size() == 1);
+  CHECK(sent[0].word == Bytes(3));
+}
+
 TEST_CASE("peers that were refused together do not ask again together") {
   std::set<Time> due;
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
