@@ -122,6 +122,19 @@ class Names(EndToEnd):
         self.assertIn("has since appointed another key", said)
         self.assertEqual(len(self.ask("releases", link, "--json")[1]), 2)
 
+    def test_another_key_says_that_it_starts_a_new_link(self):
+        def said(number, text, **options):
+            self.publish(text, **options)
+            self.publishing.wait_line(self.publishing.err, lambda line: f"published release {number} of app" in line)
+            return self.publishing.error_text()
+
+        self.assertNotIn("warning", said(1, "one"))
+        self.assertNotIn("new link", said(2, "two"))
+        for key in ("other.key", "fresh.key"):
+            self.key(key)
+        self.assertRegex(said(1, "two", key="other.key"), "warning: this --key starts a new link.*--root")
+        self.assertIn("this is a new link", said(1, "two", key="fresh.key", env={"XDG_STATE_HOME": str(self.folder / "elsewhere")}))
+
     def test_what_a_thief_published_with_a_stolen_key_is_forgotten_with_the_key(self):
         link = self.publish("one")
         follower = self.follow(link)

@@ -1,11 +1,13 @@
 #include "tools/p2p/releases/publish_run.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
 #include "net/log.h"
+#include "release/known_names.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -27,6 +29,21 @@ void tell_canaries(const CanaryStage& stage) {
   for (std::uint8_t wave = 1; wave < stage.stages() && stage.hosts > 0; ++wave)
     tell(absl::StrCat("canary stage ", wave + 1, ": ", hosts += stage.drawn(wave), " of ",
                       counted(stage.hosts, "host")));
+}
+
+// A wrong key cannot be refused: owners know a name only by a hash that includes its root key, and
+// several publishers may use the same name on purpose.
+void tell_new_link(const NameLink& link) {
+  const bool knows_other_key = std::ranges::any_of(
+      release::known_names(),
+      [&](const NameLink& known) { return known.name == link.name && known.root != link.root; });
+  if (!knows_other_key)
+    return tell("this is a new link; hosts that follow another link of " + link.name +
+                " do not get its releases");
+  net::log_warn("this --key starts a new link, and hosts that follow the earlier link of ",
+                link.name,
+                " do not get its releases. To reach them, publish with the earlier key, or replace "
+                "that by `p2p keygen --publisher --root OLD.key.root -o new.key`");
 }
 
 }  // namespace
@@ -75,6 +92,8 @@ Status PublishRun::print_published(const Release& release, bool is_repeated) con
     print(link.to_string() + "\n");
   }
   P2P_TRY(flush_answer());
+  if (kind == ListChange::Kind::kPublish && release.number == 1 && release.hosts == 0)
+    tell_new_link(link);
   const std::uint64_t newest = publisher_.releases().newest()->number;
   if (kind == ListChange::Kind::kPromote)
     tell(absl::StrCat("release ", release.number, " of ", link.name, " is promoted"));
