@@ -351,6 +351,19 @@ class Playbooks(MockPrograms):
         self.play("release.yml", p2p_link=self.version(1)[1], p2p_unshare=["db"])
         self.assertEqual([(self.app / "current" / name).is_symlink() for name in ("uploads", "db")], [True, False])
 
+    def test_several_paths_in_one_text_are_refused(self):
+        link = self.version(0)[1]
+        for playbook, name, text in (("release.yml", "p2p_shared", "a/,b/"), ("rollback.yml", "p2p_unshare", "a,b"),
+                                     ("follow.yml", "p2p_shared", "[a/]")):
+            with self.subTest(playbook):
+                # In a dry run, a playbook that lacked the check could not change this machine.
+                said = self.play(playbook, "--check", "-e", f"{name}={text}", code=HOST_FAILED, p2p_link=link, p2p_bad=link, p2p_name_link=NAME)
+                self.assertIn(f"{name} is the text '{text}'", said)
+
+        self.play("release.yml", "-e", "p2p_shared=log/", p2p_link=link)
+        self.play("release.yml", "-e", '{"p2p_shared": ["a,b/"]}', p2p_link=self.version(1)[1])
+        self.assertEqual(sorted(os.listdir(self.app / "shared")), ["a,b", "log"])
+
     def test_ansible_passes_the_flags(self):
         self.mock_p2p("programs")
         for script in (self.playbooks / "roles/p2p/files/release.sh", self.folder / "follow.sh"):

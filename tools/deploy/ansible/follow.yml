@@ -16,6 +16,8 @@
   tasks:
     - name: Check the installed version
       ansible.builtin.import_tasks: roles/p2p/tasks/version.yml
+    - name: Check the shared paths
+      ansible.builtin.import_tasks: roles/p2p/tasks/shared.yml
     - name: Copy the script
       ansible.builtin.copy:
         src: "{{ playbook_dir }}/../follow.sh"

@@ -3,6 +3,9 @@
 - name: Check the installed version
   ansible.builtin.import_tasks: version.yml
 
+- name: Check the shared paths
+  ansible.builtin.import_tasks: shared.yml
+
 - name: Install the release script
   ansible.builtin.import_tasks: script.yml
 
