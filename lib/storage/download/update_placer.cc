@@ -4,8 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "crypto/digest.h"
-#include "os/disk_space.h"
 #include "os/mounts.h"
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
@@ -56,12 +56,10 @@ class UpdatePlacer final : public Placer {
     P2P_SET(parent_, duplicate(plan_->root(), job_.target));
     job_.restore_job.file_system = FileSystem::at(shown_parent_);
 
-    StagingPlan wanted = staging_plan();
-    const Status locked = staging.lock(parent_, shown_parent_, name);
-    if (!locked && locked.error().code != ErrorCode::kDiskFull) return locked;
-    P2P_TRY(free_space(wanted.space, locked.has_value()));
-    if (!locked) P2P_TRY(staging.lock(parent_, shown_parent_, name));
-    return staging.open(std::move(wanted));
+    Status opened = staging.lock(parent_, shown_parent_, name);
+    if (opened) opened = staging.open(staging_plan());
+    if (opened || opened.error().code != ErrorCode::kDiskFull) return opened;
+    return with_deletion_advice(opened.error());
   }
 
   Status finish(Staging& staging) override {
@@ -172,20 +170,14 @@ class UpdatePlacer final : public Placer {
             .present_files = present_files_};
   }
 
-  // Deletions come last, unless the new files fit only in the space that they free.
-  Status free_space(const SpaceNeed& space, bool is_locked) {
-    constexpr std::uint64_t kRecordBytes = std::uint64_t{64} * 1024;  // of the partial folder
-    if (plan_->surplus().all.empty()) return {};
-    const std::uint64_t needed = space.bytes(job_, Bitfield(job_.zeros.size()));
-    if (job_.options.make_space) job_.options.make_space(job_.target, needed);
-    const auto disk = disk_space_at(job_.target);
-    if (!disk || (needed + kRecordBytes <= disk->free_bytes && is_locked)) return {};
-    P2P_ASSIGN(const std::uint64_t freeable, surplus_bytes(*plan_));
-    if (needed > disk->free_bytes + freeable) return {};
-    P2P_TRY(plan_->review_surplus());
-    P2P_TRY(delete_surplus(*plan_, *target_folders_));
-    plan_->on_surplus_deleted();
-    return sync_file_system(parent_.get(), job_.target);  // some file systems free blocks lazily
+  // Deletions come last even on a full disk, so that a failed download takes nothing away.
+  Error with_deletion_advice(const Error& full) const {
+    const std::uint64_t freeable = surplus_bytes(*plan_).value_or(0);
+    if (freeable == 0) return full;
+    return full.reworded(full.message, ". The files that the source lacks take ",
+                         format_bytes(freeable),
+                         ", but are deleted only after the download; to remove them yourself "
+                         "first, list them with --dry-run");
   }
 
   // Completes each file that an update replaces with the chunks that its old version has.

@@ -15,7 +15,7 @@ from tests.e2e.guarantees.suspects_test import corrupt
 from tests.e2e.object_stores.live_objects_test import Live, cases
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, stored_bytes
 from tests.e2e.support.builds import Builds
-from tests.kit.harness import BINARY, EXISTS, LIMIT, OK
+from tests.kit.harness import BINARY, DISK_FULL, EXISTS, LIMIT, OK
 from tests.kit.hosts import CHUNK, MIB, files_in, samples
 from tests.kit.waiting import wait_until
 
@@ -415,27 +415,16 @@ class Turns(Sources):
 
 class SmallDisks(Sources):
     @cases((True,), (False,))
-    def test_an_update_that_needs_the_space_asks_first_and_reports_its_deletions(self, is_found):
-        self.put("large", os.urandom(4 * MIB))
-        self.sync(host := self.host_on_disk(7 * MIB))
-        self.drop("large")
-        self.put("a-first")
-        self.put("next", os.urandom(4 * MIB))
-        self.damage("next", 999)
-        self.s3.respond = lambda request: (self.respond(request) if is_found or not request.decoded.endswith("next")
-                                           else request.reply(404, "<Error><Code>NoSuchKey</Code></Error>"))
-        fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete")
-        fetch.wait()
-        self.assertIn("are deleted already" if is_found else "but not found", fetch.error_text())
-        self.assertEqual((host.got / "large").exists(), not is_found)
-
-    def test_the_deletions_of_an_earlier_attempt_are_counted(self):
+    def test_an_update_that_needs_the_space_of_its_deletions_changes_nothing(self, has_agent):
         self.put("large", os.urandom(4 * MIB))
         self.sync(host := self.host_on_disk(7 * MIB))
         self.drop("large")
         self.put("next", os.urandom(4 * MIB))
-        self.before_first_read("next", lambda: self.put("next", b"small"))
-        self.assertEqual(self.sync(host)["updated"]["deleted"], 1)
+        if has_agent:
+            host.start_agent()
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (DISK_FULL, "--dry-run"))
+        (host.got / "large").unlink()
+        self.sync(host)
 
     def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
         host = self.host_on_disk(7 * MIB)

@@ -215,7 +215,7 @@ class FetchRun {
       return end({});
     }
     line_.wipe();
-    // An earlier attempt may have deleted files for their space.
+    // An earlier attempt may have failed after its deletions.
     if (handle_->has_retried() && copy && done.updated)
       done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
