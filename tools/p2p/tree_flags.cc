@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/name_pattern.h"
-#include "net/log.h"
 #include "os/private_file.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
@@ -20,7 +19,7 @@ Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
 }
 
 // `seed app --exclude app/.env`, as a shell completes it, would ship the file.
-void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const std::string& root) {
+Status check_patterns_lack_root(const std::vector<std::string>& patterns, const std::string& root) {
   namespace fs = std::filesystem;
   std::error_code ignored;
   const fs::path folder = fs::weakly_canonical(root, ignored);
@@ -32,9 +31,10 @@ void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const 
     const std::string inside =
         fs::weakly_canonical(given, ignored).lexically_relative(folder).string();
     if (inside.empty() || inside == "." || inside.starts_with("../") || inside == "..") continue;
-    net::log_warn("--exclude ", pattern, " does not match that path, because patterns ",
-                  "are relative to ", root, "; write --exclude ", exclude_argument(inside));
+    return usage_error("--exclude ", pattern, " does not match that path, because patterns ",
+                       "are relative to ", root, "; write --exclude ", exclude_argument(inside));
   }
+  return {};
 }
 
 }  // namespace
@@ -100,7 +100,7 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
   if (std::error_code ignored; std::filesystem::is_regular_file(paths.front(), ignored))
     for (const char* flag : {"--exclude", "--exclude-from"})
       warn_of_no_effect(flag, "on a single file");
-  warn_of_patterns_with_root(flags.exclude, paths.front());
+  P2P_TRY(check_patterns_lack_root(flags.exclude, paths.front()));
   return tree;
 }
 

@@ -59,13 +59,14 @@ class Choice(Hosts):
         self.assertEqual(pasted.returncode, OK, pasted.stderr)
         self.assertEqual(set(listed(host.run("inspect", pasted.stdout.strip(), "--files", "--json"))), good)
 
-    def test_flags_that_cannot_do_what_was_meant_are_refused_or_warned_of(self):
+    def test_flags_that_cannot_do_what_was_meant_are_refused(self):
         for name in (".env", "a", "b,c"):
             self.random_file(f"app/{name}", 1)
         for arguments, reason in ((("-", "--exclude", "x"), "need a path"), (("-", "-a"), "need a path"),
                                   (("app", "--exclude", "./.env"), "'./.env'"), (("app", "--exclude-from", "app"), "cannot read app")):
             self.assert_refused(self.publisher.start("seed", *arguments), (USAGE, reason))
-        self.assertIn("write --exclude '/.env'", self.publisher.run("inspect", "app", "--exclude", "app/.env").error_text())
+        for command in ("seed", "inspect"):
+            self.assert_refused(self.publisher.start(command, "app", "--exclude", "app/.env"), (USAGE, "write --exclude '/.env'"))
         kept = self.publisher.run("inspect", "app", "--files", "--json", "--exclude", "[ab]", "--exclude", "b,c")
         self.assertEqual(set(listed(kept)), {".env"})
 
