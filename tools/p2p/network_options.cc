@@ -42,17 +42,19 @@ void warn_of_agents_setting(const std::string& flag) {
       with_origin(flag + ": the agent's own setting applies; change it there, or pass --no-agent"));
 }
 
-// `key` is a path, or the text of a key. It is read only for this check, so it may be unreadable,
-// and a pipe must not be drained.
-void warn_of_other_key(const client::Client& agent, const std::string& key) {
+// Why the agent is not in the cluster of P2P_CLUSTER_KEY; empty if it may be. The variable has a
+// path or a key's text. It is read only for this check, so the file may be unreadable, and a pipe
+// must not be drained.
+std::string key_mismatch(const client::Client& agent) {
+  const std::string key = variable("P2P_CLUSTER_KEY");
   std::error_code ignored;
   const auto keys =
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
-  if (!keys || keys->empty() || shares_key(agent, *keys)) return;
+  if (!keys || keys->empty() || shares_key(agent, *keys)) return "";
+
   const std::vector<std::string> ids = agent.status().key_hints;
-  net::log_warn("P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)),
-                ", but the agent uses ", ids.empty() ? "none" : "its own, " + ids.front(),
-                "; to use yours, pass --no-agent");
+  return absl::StrCat("P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)),
+                      ", but the agent uses ", ids.empty() ? "none" : "its own, " + ids.front());
 }
 
 void warn_without_ipv4(const Endpoint& gossip) {
@@ -254,9 +256,15 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
       return bypass(flag, options.agent, use);
     warn_of_agents_setting(flag);
   }
-  // Any other source of a key bypasses the agent. Some commands leave the variable out of
-  // `options`.
-  warn_of_other_key(*agent, variable("P2P_CLUSTER_KEY"));
+  // Any other source of a key has bypassed the agent. A command that names or needs the agent
+  // leaves the variable out of `options`, and so cannot use that key itself.
+  if (const std::string mismatch = key_mismatch(*agent); !mismatch.empty()) {
+    if (options.cluster_key.empty() || use == AgentUse::kRequired || demands_agent(options.agent))
+      return usage_error(mismatch, "; unset P2P_CLUSTER_KEY to work in the agent's cluster",
+                         use == AgentUse::kRequired ? "" : ", or pass --no-agent to use your key");
+    net::log_info("running without the agent: ", mismatch);
+    return MaybeAgent();
+  }
   if (scope == LimitScope::kProcess && is_own("--origin-connections"))
     warn_of_agents_setting("--origin-connections");
   if (!options.zone.empty() && options.zone != status.zone) warn_of_agents_setting("--zone");

@@ -219,15 +219,32 @@ class OtherKey(Settings):
         super().setUp()
         self.publisher.run("keygen", "-o", "other.key")
 
-    def test_an_agent_that_overrides_the_key_says_so(self):
+    def test_an_agent_with_another_key_is_not_used(self):
         self.publisher.env["P2P_CLUSTER_KEY"] = "cluster.key"
         self.assert_warns(self.publisher.run("fetch", self.link, "-o", "same"))
-        for number, key in enumerate(("other.key", (self.folder / "other.key").read_text())):
+        secret = self.random_file("secret", 10)
+        for key in ("other.key", (self.folder / "other.key").read_text()):
             self.publisher.env["P2P_CLUSTER_KEY"] = key
-            self.assert_warns(self.publisher.run("fetch", self.link, "-o", number), "but the agent uses its own")
-        self.assert_warns(self.publisher.run("hosts"), "but the agent uses its own")
-        self.assert_warns(self.publisher.run("grant", self.link), "agent does not have")
-        self.assert_warns(self.host.start_agent("--cluster-key", "other.key").run("seed", self.source), "but the agent uses its own")
+            for command in (("seed", secret), ("publish", "app", secret, "--key", "publisher.key"), ("fetch", self.link, "--store-only")):
+                self.assert_refused(self.publisher.start(*command, "--agent", self.publisher.env["P2P_AGENT"]),
+                                    (USAGE, "but the agent uses its own.*unset P2P_CLUSTER_KEY"))
+        self.assertEqual(set(self.publisher.listed()), {"model"})
+
+    def test_a_seed_keeps_its_key_beside_the_default_agent(self):
+        self.host.env.update(XDG_RUNTIME_DIR=str(self.folder), P2P_AGENT="", P2P_NO_AGENT="")
+        agent = self.host.start("agent", "--store", self.host.store, "--listen", "127.0.0.1:0", "--cluster-key", "other.key",
+                                "--socket", self.folder / "p2p/agent.sock")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        seeder = self.host.start("seed", self.random_file("secret", 10))
+        self.publisher.run("fetch", seeder.first_line(), "-o", "got")
+        self.assertIn("running without the agent: P2P_CLUSTER_KEY has", seeder.error_text())
+        self.assertEqual(self.host.listed(), {})
+
+    def test_a_grant_is_not_revoked_in_another_cluster(self):
+        self.publisher.env["P2P_CLUSTER_KEY"] = "other.key"
+        grant = self.publisher.run("grant", self.link)
+        self.assert_warns(grant, "agent does not have")
+        self.assert_refused(self.publisher.start("grant", "--revoke", grant.first_line()), (USAGE, "another cluster key.*--tracker"))
 
     def test_a_name_needs_no_timeout_to_tell_that_the_key_is_rejected(self):
         name = self.publish(self.source).first_line()

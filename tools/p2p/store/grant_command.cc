@@ -138,10 +138,10 @@ Result<int> revoke_grant(const GrantOptions& options) {
   }
   P2P_ASSIGN(auto agent, agent_for_revocations(options));
   if (!agent && !options.can_ask_cluster()) {
-    P2P_ASSIGN(agent, require_grant_agent(options));
-    net::log_warn(
-        "the agent has another cluster key, so this revokes the grant in the agent's cluster; for "
-        "the cluster of your key, pass --tracker or --join");
+    P2P_TRY(require_grant_agent(options));
+    return usage_error(
+        "the agent has another cluster key, so it cannot revoke a grant of your key; pass "
+        "--tracker or --join, or leave out the key to revoke a grant of the agent's cluster");
   }
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return client::start_revocation(callee, *id, link, std::move(handlers));
