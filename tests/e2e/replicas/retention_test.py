@@ -350,7 +350,7 @@ class Drain(Fleet):
 
     def test_a_manual_pin_needs_a_copy_on_a_host_that_stays(self):
         first, second = self.holder(), self.holder()
-        link, only_copy = self.pinned_only_copy(first), (USAGE, "only copy of 1 pinned content: app .*--force")
+        link, only_copy = self.pinned_only_copy(first), (USAGE, "only copy of 1 pinned or seeded content: app .*--force")
         self.assert_refused(first.start("drain"), only_copy)
         self.assertFalse(self.replica_status(first)["draining"])
 
@@ -359,6 +359,21 @@ class Drain(Fleet):
         wait_until(lambda: self.hosts()[first.address]["state"] == "draining", "the tracker knows of the drain")
         self.assert_refused(second.start("drain"), only_copy)
         self.assertEqual(len(second.run("drain", "--force", "--json").json_lines()[-1]["unreplicated"]), 1)
+
+    def test_a_seeded_path_and_a_published_release_need_another_copy(self):
+        first, _ = self.holder(), self.holder()
+        first.run("seed", self.source)
+        first.run("publish", "site", self.random_file("build", 10), "--key", "publisher.key")
+        self.assert_refused(first.start("drain"), (USAGE, "only copy of 2 pinned or seeded contents"))
+        for name in ("app", "build"):
+            first.run("replicate", name, "--copies", 1, "--wait")
+        first.run("drain")
+
+    def test_the_pin_of_a_deployment_stops_no_drain(self):
+        first = self.holder()
+        first.run("deploy", self.folder / "srv", "release", self.serve_link(self.source)[1], "--pin")
+        self.stop_seeder()
+        first.run("drain")
 
     def test_a_running_seeder_is_another_copy(self):
         first = self.holder()

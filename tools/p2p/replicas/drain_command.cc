@@ -170,7 +170,7 @@ void add_drain(CommandSpec& app, Run& run) {
       ->time(seconds_from(0));
   add_option(*command, "--undo", options->undo, "Let this host take replicas again");
   add_option(*command, "--force", options->force,
-             "Drain this host even if it has the only copy of a pinned content");
+             "Drain this host even if it has the only copy of a pinned or seeded content");
   add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");

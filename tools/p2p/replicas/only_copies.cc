@@ -20,12 +20,18 @@ namespace {
 constexpr Duration kCopyLookupTimeout = std::chrono::seconds(5);
 constexpr std::size_t kShownOnlyCopies = 5;
 
-// The chart pins its models as the operator, but each node can fetch them from their source.
-bool has_manual_pin(const engine::ListedContent& content, const kube::ModelFolder& models) {
-  const auto is_manual = [](const auto& pin) {
-    return engine::kind_of_owner(pin.first) == engine::OwnerKind::kOperatorsPin;
+// Whether a reference keeps the content for other hosts too. The pin of a deployment serves only
+// this host. The chart pins its models as the operator, but each node can fetch them from their
+// source.
+bool must_outlive_host(const engine::ListedContent& content, const kube::ModelFolder& models) {
+  const auto is_seed = [](const std::string& owner) {
+    return engine::kind_of_owner(owner) == engine::OwnerKind::kSeed;
   };
-  return std::ranges::any_of(content.pins, is_manual) && !models.has_pinned(content.id);
+  const auto is_lasting = [](const auto& pin) {
+    return !pin.first.starts_with(engine::kFolderOwner);
+  };
+  return std::ranges::any_of(content.owners, is_seed) ||
+         (std::ranges::any_of(content.pins, is_lasting) && !models.has_pinned(content.id));
 }
 
 // Judges the peers that trackers list. They list a dead peer for a while, and a host that drains.
@@ -104,13 +110,13 @@ Result<bool> has_other_copy(const client::Client& agent, const engine::ListedCon
 Result<std::vector<std::string>> only_copies(const client::Client& agent,
                                              std::set<std::string>& replicas) {
   const kube::ModelFolder models(std::filesystem::path(agent.status().store).parent_path());
-  P2P_ASSIGN(const auto listed, client::list_pinned_and(agent, {}));
+  P2P_ASSIGN(const auto listed, client::list_contents(agent));
   std::optional<OtherHosts> hosts;
   std::vector<std::string> titles;
   for (const engine::ListedContent& content : listed) {
     if (content.replica) replicas.insert(content.id);
     const bool has_data = content.bytes_verified > 0 || content.state == "complete";
-    if (replicas.contains(content.id) || !has_data || !has_manual_pin(content, models)) continue;
+    if (replicas.contains(content.id) || !has_data || !must_outlive_host(content, models)) continue;
 
     if (!hosts) P2P_SET(hosts, OtherHosts::read(agent));
     P2P_ASSIGN(const bool has_copy, has_other_copy(agent, content, *hosts));
@@ -128,7 +134,7 @@ Status check_pins_have_copies(const client::Client& agent, std::set<std::string>
   if (!titles && titles.error().code == ErrorCode::kInterrupted) return titles.error();
   if (!titles)
     return titles.error().reworded(
-        "cannot tell whether other hosts have this host's pinned contents: ",
+        "cannot tell whether other hosts have this host's pinned or seeded contents: ",
         titles.error().message,
         ". Do not switch this host off; to drain it all the same, pass --force");
   if (titles->empty()) return {};
@@ -136,10 +142,10 @@ Status check_pins_have_copies(const client::Client& agent, std::set<std::string>
   const std::size_t count = titles->size();
   titles->resize(std::min(count, kShownOnlyCopies));
   return usage_error(Cause::kInUse, "this host has the only copy of ",
-                     counted(count, "pinned content"), ": ", absl::StrJoin(*titles, ", "),
+                     counted(count, "pinned or seeded content"), ": ", absl::StrJoin(*titles, ", "),
                      count > titles->size() ? ", ..." : "",
-                     ". Keep each with `p2p replicate NAME --copies 1 --wait`, or give it up with "
-                     "`p2p unpin NAME`, and drain again; or pass --force");
+                     ". Keep each with `p2p replicate NAME --copies 1 --wait` and drain again, or "
+                     "pass --force to give them up");
 }
 
 }  // namespace p2p::cli

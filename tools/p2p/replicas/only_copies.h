@@ -1,4 +1,4 @@
-// The manual pins that would be lost with this host. A drain moves only replicas.
+// The pinned and seeded contents that would be lost with this host. A drain moves only replicas.
 #pragma once
 
 #include <set>
@@ -8,9 +8,9 @@
 
 namespace p2p::cli {
 
-// Fails if a manual pin has no complete copy on another host that stays, or if the cluster cannot
-// tell. Skips the pins in `replicas`, and adds those to it that are replicas now: a drain hands
-// them over with better evidence. Blocks.
+// Fails if a manual pin, a publisher's pin or a seeded path has no complete copy on another host
+// that stays, or if the cluster cannot tell. Skips the contents in `replicas`, and adds those to it
+// that are replicas now: a drain hands them over with better evidence. Blocks.
 Status check_pins_have_copies(const client::Client& agent, std::set<std::string>& replicas);
 
 }  // namespace p2p::cli
