@@ -315,9 +315,7 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
   }
   for (const std::string& registry : setup.registries) {
     if (!fits_path(registry)) {
-      notes.lines.push_back(absl::StrCat(
-          "images of ", registry,
-          " do not use the mirror: Podman rejects capital letters in a mirror's path"));
+      note_skipped(notes, registry, "Podman rejects capital letters in a mirror's path");
       continue;
     }
     if (found.theirs.contains(registry)) continue;

@@ -1,10 +1,11 @@
 """`p2p images setup` never weakens a policy, and a second run undoes what a newer policy forbids."""
 
+import json
 import shutil
 import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
-from tests.kit.harness import OK
+from tests.kit.harness import FAILED, OK
 from tests.kit.ports import reserved_address
 
 MAIN = "etc/containers/registries.conf"
@@ -44,10 +45,19 @@ class PodmanPolicy(Policy):
                     if was_set_up:
                         self.set_up("--podman", "--registry", REGISTRY)
                     policy = self.write(path, text)
-                    said = self.set_up("--podman", "--registry", REGISTRY)
+                    said = self.set_up("--podman", "--registry", REGISTRY, code=FAILED)
                     self.assertRegex(said, f"do not use the mirror: .*{path}")
                     self.assertNotIn("all is set up", said)
                     self.assertEqual(self.files(), {policy: text})
+
+    def test_only_a_skipped_registry_that_was_named_fails_the_command(self):
+        self.write(MAIN, '[[registry]]\nlocation = "docker.io"\nblocked = true\n')
+        named = ("--podman", "--registry", "docker.io,a.test")
+        result = json.loads(self.set_up(*named, "--json", code=FAILED))
+        self.assertEqual((result["ok"], len(result["runtimes"][0]["skipped"]), self.has_mirror()), (False, 1, True))
+        self.assertIn("--best-effort", result["error"])
+        for flags in ((*named, "--best-effort"), ("--podman",)):
+            self.assertIn("docker.io do not use the mirror", self.set_up(*flags))
 
     def test_registries_outside_a_block_get_the_mirror(self):
         for registry in ("corp.test", "a.corp.testing", "allowed.corp.test"):
@@ -61,14 +71,14 @@ class PodmanPolicy(Policy):
             self.reset()
             self.set_up("--podman", "--registry", REGISTRY)
             self.write(OURS, (self.root / OURS).read_text().replace("[[registry]]\n", "[[registry]]\nblocked = true\n"))
-            self.set_up("--podman", "--registry", REGISTRY, *flags)
+            self.set_up("--podman", "--registry", REGISTRY, *flags, code=OK if flags else FAILED)
             self.assertEqual((self.root / OURS).read_text(), f'[[registry]]\nblocked = true\nlocation = "{REGISTRY}"\n')
 
     @needs("docker-registry", "skopeo")
     def test_skopeo_is_still_blocked(self):
         mirror = self.start_registry(reserved_address())
         self.write(MAIN, '[[registry]]\nprefix = "*.0.0.1"\nblocked = true\n')
-        self.set_up("--podman", "--mirror", mirror.address, "--registry", mirror.registry)
+        self.set_up("--podman", "--mirror", mirror.address, "--registry", mirror.registry, code=FAILED)
         joined = self.folder / "joined.conf"
         joined.write_text("\n".join(self.files().values()))
         pulled = self.run_program("skopeo", "--registries-conf", joined, "inspect", f"docker://{mirror.registry}/{NAME}:v1")
@@ -90,14 +100,14 @@ class HostsPolicy(Policy):
                         self.assertTrue(self.has_mirror())
                         hosts.write_text(text + hosts.read_text())
                         for _ in range(2):
-                            self.assertIn(f"do not use the mirror: {hosts}", self.set_up(*flags))
+                            self.assertIn(f"do not use the mirror: {hosts}", self.set_up(*flags, code=FAILED))
                             self.assertFalse(self.has_mirror())
                         self.assertEqual(hosts.read_text(), text + "# ours\n")
 
     def test_an_agent_that_uses_the_approved_server_is_set_up(self):
         self.write("etc/containerd/certs.d/_default/hosts.toml", 'server = "https://approved.test:443/v2/"\n')
         flags = ("--containerd", "--registry", "a.test=https://approved.test")
-        self.set_up(*flags, "--registry", "b.test")
+        self.set_up(*flags, "--registry", "b.test", code=FAILED)
         self.assertFalse(self.has_mirror())
         self.set_up(*flags)
         self.assertTrue(self.has_mirror())
@@ -129,7 +139,7 @@ class HostsPolicy(Policy):
             with self.subTest(text=text):
                 self.reset()
                 hosts = self.write(f"etc/{runtime}/certs.d/a.test/hosts.toml", text)
-                self.assertIn("until you set config_path", self.set_up("--containerd", "--registry", "a.test"))
+                self.assertIn("until you set config_path", self.set_up("--containerd", "--registry", "a.test", code=FAILED))
                 self.assertEqual(list(self.files()), [hosts])
 
     def test_dockers_other_mirrors_stay_in_effect(self):

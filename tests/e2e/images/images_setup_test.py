@@ -96,9 +96,9 @@ class Setup(EndToEnd):
         place.write_text(text)
         return place
 
-    def set_up(self, *flags):
+    def set_up(self, *flags, code=OK):
         process = self.run_p2p("images", "setup", "--root", self.root, *flags)
-        self.assertEqual(process.wait(), OK, process.error_text())
+        self.assertEqual(process.wait(), code, process.error_text())
         return "\n".join(line for line in process.out if line is not None)
 
     def run_program(self, *words, **more):

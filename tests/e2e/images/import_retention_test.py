@@ -5,7 +5,7 @@ import json
 import signal
 
 from tests.e2e.images.import_test import APP, Imports
-from tests.kit.harness import LIMIT, OK, REFUSED, USAGE
+from tests.kit.harness import LIMIT, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.ports import reserved_address
 from tests.kit.saved_images import Layout, digest, docker_files, layer
 from tests.kit.upstream import request
@@ -127,8 +127,11 @@ class Keep(Builds):
         self.start_tracker()
         self.mirror()
         builds = {self.build("1"), self.build("1")}
-        done = self.tag(APP, "1", "--keep", 0, "--tracker", reserved_address())
+        job = self.ci("images", "import", APP, "--as", APP, "--json", *self.signed, "--keep", 0, "--tracker", reserved_address())
+        self.assert_refused(job, (UNREACHABLE, "is imported, but --keep has stopped"))
+        done, error = job.json_lines()[-2:]
         self.assertIn("cannot list all tags", done["keep_problem"])
+        self.assertEqual(error["event"], "error")
         self.assertEqual(self.digests(), builds)
 
     def test_gossip_members_list_and_withdraw(self):

@@ -163,7 +163,7 @@ class Files(Setup):
         for entry, left in (("127.0.0.0/8", ["a.test:5000", "b.test", "quay.io"]), ("a.test:5000", ["b.test", "quay.io"]),
                             ("10.0.0.0/8", ["quay.io"])):
             self.write("etc/docker/daemon.json", json.dumps({"insecure-registries": [entry]}))
-            self.assertEqual("as insecure" in self.set_up("--registry", "a.test:5000,b.test,quay.io"), len(left) < 3)
+            self.assertEqual("as insecure" in self.set_up("--registry", "a.test:5000,b.test,quay.io", "--best-effort"), len(left) < 3)
             self.assertEqual(sorted(os.listdir(self.root / DOCKER_CERTS)), left)
 
     @unittest.skipUnless(os.geteuid() == 0, "mounting needs root")

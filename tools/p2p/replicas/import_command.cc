@@ -160,7 +160,7 @@ Result<nlohmann::json> tag_import(const ImportOptions& options,
   }
 }
 
-// Adds its results to `done`. The tag has moved by now, so only Ctrl-C fails the command.
+// Adds its results to `done`, also if it fails.
 Status prune_imports(const ImportOptions& options, const std::optional<client::Client>& agent,
                      const images::ImageName& name, nlohmann::json& done) {
   const replica::ReplicateOrder order{.name = name.registry + "/" + name.repository,
@@ -173,12 +173,13 @@ Status prune_imports(const ImportOptions& options, const std::optional<client::C
   });
 
   if (!pruned) {
-    if (pruned.error().code == ErrorCode::kInterrupted)
-      return pruned.error().prefixed(name.to_string() + " is imported, but --keep was ");
     done["keep_problem"] = pruned.error().message;
-    net::log_warn("--keep has stopped after withdrawing ",
-                  counted(done["withdrawn"].size(), "digest"), ": ", pruned.error().message);
-  } else if (const std::uint64_t exempt = pruned->get<agent::PruneResult>().exempt; exempt > 0) {
+    return pruned.error().reworded(name.to_string(), " is imported, but --keep has stopped after ",
+                                   "withdrawing ", counted(done["withdrawn"].size(), "digest"),
+                                   ": ", pruned.error().message,
+                                   ". Run the same command again to withdraw the rest");
+  }
+  if (const std::uint64_t exempt = pruned->get<agent::PruneResult>().exempt; exempt > 0) {
     net::log_info("--keep spares ", counted(exempt, "digest"),
                   " that `replicate` has changed or p2p 0.6 has imported; `p2p replicate "
                   "NAME@DIGEST --copies 0` withdraws one");
@@ -214,8 +215,10 @@ Result<int> import_image(const ImportOptions& given) {
   done["name"] = name.to_string();
   if (!options.json) progress.on_done(done);
 
-  if (prunes) P2P_TRY(prune_imports(options, agent, name, done));
+  // The tag has moved by now, so its digest is printed even if --keep fails.
+  const Status pruned = prunes ? prune_imports(options, agent, name, done) : Status();
   options.json ? progress.on_done(done) : print(done.get<agent::RequestRow>().digest, "\n");
+  P2P_TRY(pruned);
   return kOk;
 }
 

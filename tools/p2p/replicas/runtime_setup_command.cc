@@ -173,6 +173,26 @@ void print_setup(const SetupOptions& options, const MirrorSetup& setup,
           "\nRunning containers are not affected.\n");
 }
 
+// Fails if pulls that the user has asked for bypass the mirror. The default registries are only an
+// offer, which the host's policies may decline.
+Status check_nothing_skipped(const SetupOptions& options, const SetupOutcome& outcome) {
+  for (const auto& [runtime, notes] : outcome.runtimes)
+    if (notes.may_ignore_mirror || (!options.registries.empty() && !notes.skipped.empty()))
+      return io_error("the mirror is not fully set up for ", std::string(name_of(runtime)), ": ",
+                      absl::StrJoin(notes.skipped, "; "),
+                      ". Change that and run this again, or pass --best-effort to accept it");
+  return {};
+}
+
+nlohmann::json failure_json(const SetupOptions& options, const SetupOutcome& outcome,
+                            const Error& error) {
+  nlohmann::json json = setup_json(options, outcome);
+  json["ok"] = false;
+  json["cause"] = json_cause(exit_code_of(error.code), error.cause);
+  json["error"] = redact_secrets(error.message);
+  return json;
+}
+
 Result<int> set_up(const SetupOptions& given) {
   SetupOptions options = given;
   options.json |= origin_of("--json") == "--json";  // also as `p2p images --json setup`
@@ -184,22 +204,25 @@ Result<int> set_up(const SetupOptions& given) {
     if (!options.best_effort) return error;
     net::log_warn((options.undo ? "the mirror is not removed: " : "the mirror is not set up: ") +
                   error.message);
-    nlohmann::json json = setup_json(options, {});
-    json["ok"] = false;
-    json["cause"] = json_cause(exit_code_of(error.code), error.cause);
-    json["error"] = redact_secrets(error.message);
-    if (options.json) print_json(json);
+    if (options.json) print_json(failure_json(options, {}, error));
     return kOk;
   }
   if (!options.undo && !Endpoint::parse(setup.mirror)->address.is_loopback())
     net::log_warn("--mirror: ", setup.mirror,
                   " is not a loopback address; unless it is this host's, pulls and "
                   "their credentials cross the network without TLS");
+
+  const Status whole = options.best_effort ? Status() : check_nothing_skipped(options, *outcome);
   if (options.json)
-    print_json(setup_json(options, *outcome));
+    print_json(whole ? setup_json(options, *outcome)
+                     : failure_json(options, *outcome, whole.error()));
   else
     print_setup(options, setup, *outcome);
-  return kOk;
+  if (whole) return kOk;
+
+  // A returned error would add a second JSON document.
+  net::log_error(whole.error().message);
+  return exit_code_of(whole.error().code);
 }
 
 }  // namespace
@@ -221,7 +244,7 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
   add_option(*command, "--prune", options->prune,
              "Also remove the mirror from registries that are no longer listed");
   add_option(*command, "--best-effort", options->best_effort,
-             "If a configuration cannot be changed, warn and exit with 0");
+             "Exit with 0 even if a configuration cannot be changed, or a registry is skipped");
   add_json_flag(*command, options->json);
   add_flag_option(*command, "--containerd", options->containerd,
                   "Only containerd, also of k3s and RKE2");
