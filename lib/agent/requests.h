@@ -101,7 +101,7 @@ struct CopyInRequest {
 struct SpaceRequest {
   static constexpr const char* kOp = "make_room";
   std::uint64_t device = 0, bytes = 0;
-  bool deletes = false;  // an update, which may delete hard links to the store
+  bool deletes = false;  // an update by 0.8.0, which first deletes hard links to the store
   friend void json_fields(auto& f, SpaceRequest& r) {
     P2P_KEYS(kRequired, device, bytes);
     P2P_KEYS(kSparse, deletes);

@@ -95,7 +95,7 @@ class RemoteHandle final : public CachedHandle {
   Status locate(CopyOut& job) const override {
     job.stored_manifest = stored_manifest_;
     job.is_seeded = !job.data.empty() && job.data.parent_path() != stored_manifest_.parent_path();
-    if (!client_.is_remote()) job.request_space = std::bind_front(request_space, client_, false);
+    if (!client_.is_remote()) job.request_space = std::bind_front(request_space, client_);
     job.open_bytes = [open = bytes_, client = client_,
                       token = token_]() -> Result<std::shared_ptr<ByteSource>> {
       if (open) return {open};
@@ -400,9 +400,7 @@ std::unique_ptr<engine::Handle> AgentEngine::attempt(engine::Request request,
   };
   if (!request.target) return open_remote(std::move(request), std::move(notes), std::move(events));
   CopySource source{open_remote, client_.status().store};
-  if (!client_.is_remote())
-    source.request_space =
-        std::bind_front(request_space, client_, request.target->placement.deletes);
+  if (!client_.is_remote()) source.request_space = std::bind_front(request_space, client_);
   if (request.link() != nullptr && !client_.is_remote()) {
     Link link = *request.link();
     add_addresses(link.trackers, request.trackers);

@@ -165,10 +165,10 @@ Result<std::uint64_t> remove_unused(const Client& agent) {
 }
 
 // Client::ask() would take over the signals of the process.
-bool request_space(const Client& client, bool deletes, std::uint64_t device, std::uint64_t bytes) {
+bool request_space(const Client& client, std::uint64_t device, std::uint64_t bytes) {
   net::Loop loop;
   bool fits = false;
-  const auto connection = client.start(loop, agent::SpaceRequest{device, bytes, deletes},
+  const auto connection = client.start(loop, agent::SpaceRequest{device, bytes},
                                        [&](const Result<nlohmann::json>& event) {
                                          fits |= event && event->value("fits", false);
                                          loop.stop();

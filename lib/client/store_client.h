@@ -34,8 +34,8 @@ Result<agent::Verified> verify_stored(const Client& agent, const std::string& co
 // Has the agent copy a seeded path into its store, and serve that copy.
 Status copy_to_store(const Client& agent, const ContentId& id);
 // True if the store is on that device, and `bytes` will be free there once the evictions have
-// finished. `deletes`: see SpaceRequest. Blocks; for any thread.
-bool request_space(const Client& client, bool deletes, std::uint64_t device, std::uint64_t bytes);
+// finished. Blocks; for any thread.
+bool request_space(const Client& client, std::uint64_t device, std::uint64_t bytes);
 
 // Returns the evicted bytes.
 Result<std::uint64_t> remove_unused(const Client& agent);

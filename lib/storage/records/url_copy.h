@@ -56,7 +56,7 @@ class UrlCopy {
   // With --delete: the paths that were there at the first compare(), sorted. Through an agent, the
   // update is planned only after the download, and must not delete what has appeared since.
   const std::optional<std::vector<std::string>>& deletable() const { return deletable_; }
-  // How many of them are gone, as when an attempt has needed their space. Blocks.
+  // How many of them are gone, as when an attempt has failed after its deletions. Blocks.
   std::size_t deleted() const;
   // kExists if another fetch has put another version there since compare(), as it
   // may while this process is suspended.

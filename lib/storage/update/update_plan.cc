@@ -799,7 +799,7 @@ std::vector<UpdatePlan::Line> UpdatePlan::lines() const {
 }
 
 UpdateCounts UpdatePlan::counts() const {
-  UpdateCounts counts{.deleted = deleted_};
+  UpdateCounts counts;
   for (const Line& line : lines()) {
     counts.added += line.change == Change::kAdd ? 1 : 0;
     counts.replaced += line.change == Change::kReplace ? 1 : 0;

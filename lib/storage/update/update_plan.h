@@ -84,8 +84,6 @@ class UpdatePlan {
   // Takes from the surplus what has become protected, or holds new files, since make(). Errors: as
   // there.
   Status review_surplus();
-  // The caller has deleted the surplus. It still counts, but has no more lines.
-  void on_surplus_deleted() { deleted_ += std::exchange(surplus_.all, {}).size(); }
   // Sorted by path.
   std::vector<Line> lines() const;
   UpdateCounts counts() const;
@@ -170,7 +168,6 @@ class UpdatePlan {
   std::optional<std::string> closed_top_note_;
   std::vector<Line> folder_lines_;
   Surplus surplus_;
-  std::size_t deleted_ = 0;
   Bitfield hashed_, present_;
   ProvenRanges unchanged_;  // since the record, whether present or not
   std::unique_ptr<FileSet> files_;
