@@ -242,9 +242,10 @@ class OtherKey(Settings):
 
     def test_a_grant_is_not_revoked_in_another_cluster(self):
         self.publisher.env["P2P_CLUSTER_KEY"] = "other.key"
-        grant = self.publisher.run("grant", self.link)
+        grant = self.publisher.run("grant", self.link, "--json")
         self.assert_warns(grant, "agent does not have")
-        self.assert_refused(self.publisher.start("grant", "--revoke", grant.first_line()), (USAGE, "another cluster key.*--tracker"))
+        revoke = self.publisher.start("grant", "--revoke", grant.json_lines()[0]["grant_id"])
+        self.assert_refused(revoke, (USAGE, "another cluster key.*--tracker"))
 
     def test_a_name_needs_no_timeout_to_tell_that_the_key_is_rejected(self):
         name = self.publish(self.source).first_line()
