@@ -13,6 +13,7 @@
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "release/earlier_versions.h"
+#include "release/service_access.h"
 
 namespace p2p::release {
 namespace {
@@ -102,13 +103,6 @@ std::string summary_of(const Error& error) {
 bool is_current_gone(const ReleasesFolder& folder) {
   std::error_code failure;
   return !std::filesystem::exists(folder.path() / "current", failure) && !failure;
-}
-
-// admit_service() leaves this marker; see release/service_access.h.
-bool is_current_root_only(const ReleasesFolder& folder) {
-  const std::optional<ContentId> id = folder.current();
-  std::error_code ignored;
-  return id && std::filesystem::exists(folder.beside(*id, "root-only"), ignored);
 }
 
 Result<Signer> load_or_create_host_key(const std::filesystem::path& path) {

@@ -209,4 +209,10 @@ Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_c
   return has_changed_current;
 }
 
+bool is_current_root_only(const ReleasesFolder& folder) {
+  const std::optional<ContentId> id = folder.current();
+  std::error_code ignored;
+  return id && fs::exists(folder.beside(*id, kRootOnly), ignored);
+}
+
 }  // namespace p2p::release

@@ -26,4 +26,7 @@ Status give_if_closed(const ReleasesFolder& folder, int parent, const std::strin
 // Returns whether the current release has changed, whose command is then pending if `has_command`.
 Result<bool> admit_new_owner(ReleasesFolder& folder, Restore restore, bool has_command);
 
+// Whether the current release has had that warning. This needs no lock.
+bool is_current_root_only(const ReleasesFolder& folder);
+
 }  // namespace p2p::release

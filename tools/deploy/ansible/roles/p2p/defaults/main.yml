@@ -15,6 +15,8 @@ p2p_zone: ""
 # The address of each agent's registry mirror: "127.0.0.1:7949". The hosts' container runtimes are configured to try it first.
 # They are not restarted: `p2p images setup` on a host prints the remaining steps. Empty: no mirror.
 p2p_images: ""
+# Further flags of `p2p images setup`: ["--best-effort"] accepts that a runtime skips a registry.
+p2p_images_flags: []
 
 # Flags of `p2p agent`: each line of /etc/p2p/agent.toml. `man p2p-agent` explains them.
 p2p_agent: "{{ {'tracker': p2p_tracker_addresses, 'zone': p2p_zone, 'images': p2p_images} | combine(p2p_agent_flags) }}"

@@ -81,7 +81,7 @@
 
 - name: Set up the container runtimes
   ansible.builtin.command:
-    argv: "{{ ['p2p', 'images', 'setup', '--mirror', p2p_images]
+    argv: "{{ ['p2p', 'images', 'setup', '--mirror', p2p_images] + p2p_images_flags
       + (['--registry', [p2p_agent.registry] | flatten | join(',')] if p2p_agent.registry is defined else []) }}"
   register: p2p_images_setup
   changed_when: "'nothing to change' not in p2p_images_setup.stdout"
