@@ -77,4 +77,9 @@ constexpr std::uint32_t with_group_as_others(std::uint32_t mode) {
   return mode & (~070U | (mode & 07U) << 3);
 }
 
+// An execute bit gives no more access, since a user who can read a file can run a copy of it.
+constexpr std::uint32_t with_execute_for_readers(std::uint32_t mode) {
+  return mode | (mode & 0444) >> 2;
+}
+
 }  // namespace p2p

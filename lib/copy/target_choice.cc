@@ -149,7 +149,7 @@ bool must_keep_top_folder(const std::filesystem::path& folder, const Manifest& m
   if (manifest.archive) return (top.st_mode & 07777) != manifest.archive->folders[0].mode;
 
   const auto file = metadata_of_new_file(open_folder(folder.parent_path() / ".").get());
-  const mode_t new_mode = file ? file->mode | (file->mode & 0444) >> 2 : ACCESSPERMS;
+  const mode_t new_mode = file ? with_execute_for_readers(file->mode) : ACCESSPERMS;
   return (new_mode & ~top.st_mode) != 0;
 }
 

@@ -216,7 +216,7 @@ Result<Inheritance> inheritance_of(int folder, const fs::path& shown) {
 
 mode_t finished_mode(const Entry& entry, mode_t found) {
   const mode_t mode = found & (entry.is_private ? 0600 : 0666);
-  return entry.kind == Entry::Kind::kExecutable ? mode | (mode & 0444) >> 2 : mode;
+  return entry.kind == Entry::Kind::kExecutable ? with_execute_for_readers(mode) : mode;
 }
 
 Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job, const fs::path& shown) {

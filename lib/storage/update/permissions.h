@@ -33,10 +33,6 @@ struct Permissions {
 // Whether `wanted` lets in somebody but the owner whom `existing` keeps out, by its mode, its group
 // or its ACL.
 bool gives_more_access(const Metadata& wanted, const Metadata& existing);
-// An execute bit gives no more access, since a user who can read a file can run a copy of it.
-inline std::uint32_t with_execute_for_readers(std::uint32_t mode) {
-  return mode | (mode & 0444) >> 2;
-}
 // An archive's metadata for the top of an existing target, which may only lose permissions.
 Metadata without_gains(const Metadata& source, const Metadata& existing,
                        const PermissionRules& rules);
