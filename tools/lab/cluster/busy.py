@@ -34,6 +34,7 @@ from tools.lab.cluster.busy_loads import ROWS, Load, load_of
 from tools.lab.cluster.busy_testbed import BusyTestbed
 from tools.lab.cluster.busy_workloads import Binaries
 from tools.lab.cluster.comparison import OTHER, THIS, Comparison, Figures, Trial
+from tools.lab.cluster.network import machine_congestion
 from tools.lab.cluster.testbed import executable, positive, run_lab
 
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_by_bound": "median/bound", "seeder_copies": "seeder",
@@ -104,7 +105,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
     parser.add_argument("--random", type=positive(int), default=0, metavar="N", help="add N random loads")
     parser.add_argument("--seed", type=positive(int), default=1, help="seed of the first random load (default: 1)")
-    parser.add_argument("--congestion", metavar="NAME", default=pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
+    parser.add_argument("--congestion", metavar="NAME", default=machine_congestion(),
                         help="TCP congestion control (default: this machine's, %(default)s)")
     parser.add_argument("--folder", default="/dev/shm", help="for sources and stores (default: %(default)s)")
     parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each run in a subfolder")

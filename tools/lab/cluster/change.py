@@ -31,7 +31,7 @@ from tests.kit.checkout import ROOT
 from tools.lab.cluster.change_folder import CHANGES, MIB, SMALL_BYTES, Folder, mixed_sizes, uneven_sizes
 from tools.lab.cluster.change_routes import ROUTES, ChangeTestbed, Cost, Route, Rsync
 from tools.lab.cluster.lab import Failed
-from tools.lab.cluster.testbed import executable, positive, run_lab
+from tools.lab.cluster.testbed import executable, has_parts, positive, run_lab
 
 MIXED_MIB, LARGE_MIB = 500, 5120
 MOST_SHARE_OF_LARGE, MOST_RSYNC_TIMES = 0.03, 1.5
@@ -60,7 +60,7 @@ class Row(NamedTuple):
         return "/".join(filter(None, self[:4]))
 
     def matches(self, selector: str) -> bool:
-        return set(selector.split("/")) <= set(self.name.split("/"))
+        return has_parts(self.name, selector)
 
 
 def all_rows(options: argparse.Namespace) -> Iterator[Row]:

@@ -30,7 +30,7 @@ import sys
 from collections.abc import Callable, Mapping
 
 from tests.kit.checkout import ROOT
-from tools.lab.cluster import busy_libtorrent
+from tools.lab.cluster import busy_libtorrent, network
 from tools.lab.cluster.comparison import OTHER, THIS, Comparison, Figures, Target, Trial
 from tools.lab.cluster.crowd_routes import run_libtorrent, run_p2p
 from tools.lab.cluster.crowd_rows import MAX_HOSTS, ROWS, Inbound, Route, Row, rows_named
@@ -82,7 +82,7 @@ def main() -> int:
     parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in the rows medium and slow-tracker")
     parser.add_argument("--check", action="store_true", help="fail if --binary misses a target")
     parser.add_argument("--rounds", type=positive(int), default=1, help="runs of each contender; each must meet the target (default: 1)")
-    parser.add_argument("--congestion", metavar="NAME", default=pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
+    parser.add_argument("--congestion", metavar="NAME", default=network.machine_congestion(),
                         help="TCP congestion control (default: this machine's, %(default)s)")
     parser.add_argument("--folder", default="/dev/shm", help="for the hosts' files (default: %(default)s)")
     parser.add_argument("--logs", "--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each run in a subfolder")

@@ -1,32 +1,24 @@
 """The hosts of one run of the crowd lab, their processes, and what is measured on them."""
 
-import collections
-import contextlib
 import filecmp
-import json
-import os
 import pathlib
 import resource
 import shutil
 import statistics
-import subprocess
 import time
-from collections.abc import Callable, Collection, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Callable, Collection
+from typing import NamedTuple
 
 from tests.kit.waiting import eventually
-from tools.lab.cluster import network
 from tools.lab.cluster.comparison import Figures
 from tools.lab.cluster.crowd_network import CrowdNetwork
 from tools.lab.cluster.crowd_rows import EXIT_UNREACHABLE, HOLDERS, Inbound, Route, Row
+from tools.lab.cluster.home_testbed import SOURCE, TRACKER, HomeTestbed, agent_of
 from tools.lab.cluster.lab import Failed, cpu_times, write_random
-from tools.lab.cluster.testbed import START_TIMEOUT_S, Testbed
+from tools.lab.cluster.testbed import START_TIMEOUT_S
 
-SOURCE, TRACKER = "source", "tracker"
 FILE_NAME = "data"
 POLL_S = 0.25
-# The sources and the tracker would have machines of their own, so the hosts must not take their CPU.
-SERVER_NICENESS = -20
 # A command on the source may still wait for reports after the last copy.
 COMMAND_END_S = 60
 
@@ -44,7 +36,7 @@ class Settings(NamedTuple):
     is_verbose: bool
 
 
-class CrowdTestbed(Testbed):
+class CrowdTestbed(HomeTestbed):
     """A host's fetch or follower is the process with the host's name."""
 
     network: CrowdNetwork
@@ -64,7 +56,6 @@ class CrowdTestbed(Testbed):
         firewalled = self.hosts if row.inbound is Inbound.FIREWALL else []
         super().__init__(CrowdNetwork(kbit, firewalled, sites, settings.congestion), settings.folder, logs)
         self.original = self.home(SOURCE) / "release" / FILE_NAME
-        self._read_offsets: dict[str, int] = collections.defaultdict(int)
 
     def prepare(self) -> None:
         for host in [SOURCE, TRACKER, *self.holders, *self.hosts]:
@@ -74,56 +65,14 @@ class CrowdTestbed(Testbed):
         if not eventually(self.network.has_carrier, START_TIMEOUT_S, POLL_S):
             raise Failed("the links did not come up")
 
-    def home(self, host: str) -> pathlib.Path:
-        return self.folder / host
-
     # ---- processes ----
 
-    def launch(self, name: str, host: str, *words: object, variables: Mapping[str, str] = {}, is_server: bool = False) -> None:
-        """Unlike start(), gives the process a pipe as stdin, the host's home, and none of the caller's settings."""
-        def set_up_process() -> None:
-            network.die_with_parent()
-            if is_server:
-                with contextlib.suppress(PermissionError):  # a container may lack CAP_SYS_NICE
-                    os.setpriority(os.PRIO_PROCESS, 0, SERVER_NICENESS)
-            if host == SOURCE and self.row.source_files:
-                resource.setrlimit(resource.RLIMIT_NOFILE, (self.row.source_files,) * 2)
+    def _variables_of(self, host: str) -> dict[str, str]:
+        return super()._variables_of(host) | ({"P2P_VERBOSE": "1"} if self._is_verbose and host in self._senders else {})
 
-        environment = {"HOME": str(self.home(host)), "PATH": os.environ["PATH"], **variables}
-        if self._is_verbose and host in self._senders:
-            environment["P2P_VERBOSE"] = "1"
-        with (open(self._output_path(name), "wb") as out, open(self.folder / f"{name}.log", "wb") as log,
-              network.inside(self.network.namespace(host))):
-            self.processes[name] = subprocess.Popen([str(word) for word in words], stdin=subprocess.PIPE, stdout=out, stderr=log,
-                                                    cwd=self.home(host), env=environment, preexec_fn=set_up_process)
-
-    def send_line(self, name: str, line: str) -> None:
-        """Also closes the process's stdin."""
-        pipe = self.processes[name].stdin
-        assert pipe
-        with contextlib.suppress(BrokenPipeError), pipe:  # a process that has exited is counted later
-            pipe.write(f"{line}\n".encode())
-
-    def first_line(self, name: str) -> str:
-        self.wait_until(name, lambda: "\n" in self._output_path(name).read_text())
-        return self._output_path(name).read_text().partition("\n")[0]
-
-    def finish(self, name: str, timeout_s: float = START_TIMEOUT_S) -> str:
-        """Returns the output of a process that must succeed."""
-        if not eventually(lambda: self.processes[name].poll() is not None, timeout_s, 0.02) or self.processes[name].returncode != 0:
-            raise Failed(f"{name} failed or did not end in {timeout_s:.0f} s: {self.log_of(name)[-800:]}")
-        return self._output_path(name).read_text()
-
-    def new_events(self, name: str) -> list[dict[str, Any]]:
-        """The complete JSON lines that the process has printed since the last call."""
-        with open(self._output_path(name), "rb") as out:
-            out.seek(self._read_offsets[name])
-            lines = [line for line in out if line.endswith(b"\n")]
-        self._read_offsets[name] += sum(map(len, lines))
-        return [json.loads(line) for line in lines]
-
-    def _output_path(self, name: str) -> pathlib.Path:
-        return self.folder / f"{name}.stdout.log"
+    def _limit_process(self, host: str) -> None:
+        if host == SOURCE and self.row.source_files:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (self.row.source_files,) * 2)
 
     def _exit_code(self, name: str | None) -> int | None:
         return self.processes[name].poll() if name in self.processes else None
@@ -215,8 +164,3 @@ class CrowdTestbed(Testbed):
         idle_ticks, ticks = cpu_times()
         return {"sent": self._sent_bytes(), "accepts": sum(map(self.network.accepted_connections, self._senders)),
                 "log_lines": self._log_lines([*self.hosts, *map(agent_of, self.hosts)]), "idle_ticks": idle_ticks, "ticks": ticks}
-
-
-def agent_of(host: str) -> str:
-    """The name of the host's agent among the processes."""
-    return f"{host}-agent"

@@ -29,6 +29,7 @@ from tools.lab.cluster.busy_loads import Load
 from tools.lab.cluster.busy_testbed import SEEDER, BusyTestbed, Failed, verify
 from tools.lab.cluster.busy_workloads import Agents, Binaries
 from tools.lab.cluster.comparison import Comparison, Figures, Trial
+from tools.lab.cluster.network import machine_congestion
 from tools.lab.cluster.testbed import Command, executable, positive, run_lab, touch_free_memory
 
 LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
@@ -148,7 +149,7 @@ def main() -> int:
     parser.add_argument("--mbit", type=positive(float), default=400, help="of the link (default: %(default)s)")
     parser.add_argument("--flow-mbit", type=positive(float), default=50, help="of each connection (default: %(default)s)")
     parser.add_argument("--threads", type=positive(int), help="of each p2p process")
-    parser.add_argument("--congestion", metavar="NAME", default=pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip())
+    parser.add_argument("--congestion", metavar="NAME", default=machine_congestion())
     parser.add_argument("--folder", default="/dev/shm", help="for the source, the store and the copy (default: %(default)s)")
     parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER")
     parser.add_argument("--json", action="store_true")

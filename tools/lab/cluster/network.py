@@ -94,6 +94,10 @@ def within(namespace):
     return enter_and_stay
 
 
+def machine_congestion() -> str:
+    return pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()
+
+
 def check_possible():
     if os.geteuid() != 0:
         raise CannotRun("making network namespaces needs root")

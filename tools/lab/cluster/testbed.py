@@ -165,6 +165,11 @@ def positive(kind: Callable[[str], float]) -> Callable[[str], float]:
     return number
 
 
+def has_parts(name: str, selector: str) -> bool:
+    """A selector such as `cp/mixed` matches the rows whose names have all its parts, in any order."""
+    return set(selector.split("/")) <= set(name.split("/"))
+
+
 def run_lab(name: str, body: Callable[[], int]) -> int:
     """Runs `body` if this machine can hold a lab, and returns the exit code."""
     for number in STOP_SIGNALS:
