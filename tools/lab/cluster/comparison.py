@@ -41,8 +41,12 @@ class Comparison:
         self._columns, self._rounds, self._as_json, self._logs = columns, rounds, as_json, logs
         self.failed = False
 
-    def run(self, row: str, description: str, trials: Mapping[str, Trial], target: Target | None = None) -> dict[str, list[Figures]]:
-        """Returns the runs by contender. A contender that fails once is reported and gets no figures."""
+    def run(self, row: str, description: str, trials: Mapping[str, Trial], target: Target | None = None,
+            base: str | None = None) -> dict[str, list[Figures]]:
+        """Returns the runs by contender. A contender that fails once is reported and gets no figures.
+
+        If `base` names a contender, the figures of the others are also printed as ratios to its figures.
+        """
         runs: dict[str, list[Figures]] = {name: [] for name in trials}
         for number in range(self._rounds):
             for name in list(runs)[::-1 if number % 2 else 1]:
@@ -55,26 +59,30 @@ class Comparison:
         if self._as_json:
             for name, each in runs.items():
                 relative = {"by_other": ratios(each, runs[OTHER])} if OTHER in runs and name != OTHER else {}
+                relative |= {f"by_{base}": ratios(each, runs[base])} if base in runs and name != base else {}
                 verdict = {"target": target.text, "met": not target.misses(each), "misses": target.misses(each)} if target else {}
                 print(json.dumps({"row": row, "load": description, "contender": name, **verdict, **medians(each), **relative, "runs": each}),
                       flush=True)
         elif runs:
-            self._print_table(f"{row}: {description}", runs, target)
+            self._print_table(f"{row}: {description}", runs, target, base)
         return runs
 
-    def _print_table(self, title: str, runs: Mapping[str, Sequence[Figures]], target: Target | None) -> None:
+    def _print_table(self, title: str, runs: Mapping[str, Sequence[Figures]], target: Target | None, base: str | None) -> None:
         columns = {key: heading for key, heading in self._columns.items() if any(key in each[0] for each in runs.values())}
 
         def cells(figures: Figures) -> list[str]:
             return [(number_text(figures[key]) if key in figures else "-").rjust(len(heading)) for key, heading in columns.items()]
 
+        quotients = [(name, OTHER) for name in runs if name.startswith(THIS) and OTHER in runs]
+        quotients += [(name, base) for name in runs if base and base in runs and name != base]
+        width = max([NAME_WIDTH, *(len(f"  {name} / {divisor}") for name, divisor in quotients)])
+
         print(title)
-        print("".ljust(NAME_WIDTH), *columns.values(), "last of each round, s", sep="  ")
+        print("".ljust(width), *columns.values(), "last of each round, s", sep="  ")
         for name, each in runs.items():
-            print(f"  {name}".ljust(NAME_WIDTH), *cells(medians(each)), " ".join(f"{run['last_s']:.2f}" for run in each), sep="  ")
-        for name, each in runs.items():
-            if name.startswith(THIS) and OTHER in runs:
-                print(f"  {name} / {OTHER}".ljust(NAME_WIDTH), *cells(ratios(each, runs[OTHER])), sep="  ")
+            print(f"  {name}".ljust(width), *cells(medians(each)), " ".join(f"{run['last_s']:.2f}" for run in each), sep="  ")
+        for name, divisor in quotients:
+            print(f"  {name} / {divisor}".ljust(width), *cells(ratios(runs[name], runs[divisor])), sep="  ")
         if target:
             print(f"  target: {target.text}")
             for name, each in runs.items():

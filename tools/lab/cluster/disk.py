@@ -1,7 +1,8 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Data of real sizes on a real disk (root). Each time includes the hashing and a final sync.
 
-  model      4 cold shards, or a copy of --model, to one host, beside a local cp and rsync
+  model      4 cold shards, or a copy of --model, to one host, beside a local cp and rsync.
+             With --mib 4096, the way through agents may take 1.25 times as long as the local cp
   files      many cold files of 4 KiB to one host; then an update after one has grown, and after one was rewritten
   neighbour  3 small files, alone and while another program has unwritten data
   fleet      a cold model to 8 hosts on limited links by `p2p cp`, from the command's start
@@ -23,7 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from tests.kit.checkout import ROOT
 from tools.lab.cluster import network
-from tools.lab.cluster.comparison import Comparison, Figures
+from tools.lab.cluster.comparison import Comparison, Figures, ratios
 from tools.lab.cluster.cp import SETTLE_SECONDS, SOURCE, start_sshd
 from tools.lab.cluster.scenario import Link
 from tools.lab.cluster.testbed import Command, Failed, Testbed, executable, positive, run_lab
@@ -34,6 +35,7 @@ SHARDS, FILES_PER_FOLDER, FILE_BYTES = 4, 1000, 4096
 # In the row `scale`, only one in so many files has data, so that both sizes fit into the page cache.
 SCALE_FACTOR, SCALE_DATA_SHARE = 10, 8
 TIMEOUT_S = 3600
+TARGET_MIB, MOST_LOCAL_TIMES = 4096, 1.25
 P2P_WAYS = ("direct", "cp", "agents")
 COLUMNS = {"last_s": "copy, s", "grown_s": "one grows, s", "rewritten_s": "one is rewritten, s", "alone_s": "alone, s", "bounds": "times the bound",
            "seed_s": "seed, s", "mount_s": "mount and list, s", "agent_mib": "agent's peak, MiB", "mount_mib": "mount's peak, MiB"}
@@ -144,15 +146,16 @@ class Bench:
         peaks = [self.bed.memory_mib(name, "VmHWM") for name in ("sender", "receiver") if name in self.bed.processes]
         return {"agent_mib": max(peaks)} if peaks else {}
 
-    def compare(self, row: str, description: str, ways: Sequence[str], measure: Callable[[str, str], Figures]) -> None:
+    def compare(self, row: str, description: str, ways: Sequence[str], measure: Callable[[str, str], Figures]) -> dict[str, list[Figures]]:
         def trial(binary: str, way: str, _logs: pathlib.Path | None) -> Figures:
             with self.trial(binary, way):
                 return measure(binary, way)
 
         time.sleep(SETTLE_SECONDS)
-        self.comparison.run(row, description, {way + suffix: functools.partial(trial, binary, way)
-                                               for way in ways if way in (self.options.only or ways)
-                                               for suffix, binary in self.binaries.items() if way in P2P_WAYS or not suffix})
+        trials = {way + suffix: functools.partial(trial, binary, way)
+                  for way in ways if way in (self.options.only or ways)
+                  for suffix, binary in self.binaries.items() if way in P2P_WAYS or not suffix}
+        return self.comparison.run(row, description, trials, base="local")
 
     def cold_copy(self, binary: str, way: str, updates: bool = False) -> Figures:
         evict_from_page_cache(self.source)
@@ -168,7 +171,11 @@ class Bench:
         else:
             make_model(self.source, self.options.mib)
         mib = sum(path.stat().st_size for path in self.source.rglob("*") if path.is_file()) / MIB
-        self.compare("model", f"{mib:.0f} MiB", ("local", "rsync", *P2P_WAYS), self.cold_copy)
+        runs = self.compare("model", f"{mib:.0f} MiB", ("local", "rsync", *P2P_WAYS), self.cold_copy)
+
+        if {"agents", "local"} <= runs.keys() and mib == TARGET_MIB and not self.options.json:
+            times = ratios(runs["agents"], runs["local"])["last_s"]
+            print(f"agents / local: {times:.2f}, target {MOST_LOCAL_TIMES}: {'met' if times <= MOST_LOCAL_TIMES else 'MISSED'}\n", flush=True)
 
     def files(self) -> None:
         add_files(self.source, range(self.options.files))
