@@ -10,6 +10,7 @@
 #include "content/checked_record.h"
 #include "content/path_rules.h"
 #include "crypto/digest.h"
+#include "os/on_threads.h"
 #include "os/state_file.h"
 #include "release/installed_files.h"
 #include "storage/files/folders.h"
@@ -129,20 +130,21 @@ Result<ReleaseTree> ReleaseTree::open(const ReleasesFolder& folder, const Conten
 }
 
 Result<std::vector<PathState>> ReleaseTree::states() const {
-  Looker release(fd.get(), root);
-  std::vector<PathState> found;
-  for (const Path& path : paths) {
-    const fs::path full = root / path.name;
-    P2P_ASSIGN(const FileStatus status, release.look(path.name));
-    P2P_ASSIGN(PathState state, state_from(status, full));
+  std::vector<PathState> found(paths.size());
+  P2P_TRY(in_batches(paths.size(), [&](std::size_t first, std::size_t end) -> Status {
+    Looker release(fd.get(), root);
+    for (std::size_t i = first; i < end; ++i) {
+      const fs::path full = root / paths[i].name;
+      P2P_ASSIGN(const FileStatus status, release.look(paths[i].name));
+      P2P_SET(found[i], state_from(status, full));
+      if (!status) continue;
 
-    if (status) {
-      const bool may_have_xattrs = state.kind <= PathKind::kFolder && !lacks_xattrs(full);
-      const Fd opened = may_have_xattrs ? release.open(path.name) : Fd();
-      P2P_SET(state.metadata, read_metadata(opened.get(), *status, full));
+      const bool may_have_xattrs = found[i].kind <= PathKind::kFolder && !lacks_xattrs(full);
+      const Fd opened = may_have_xattrs ? release.open(paths[i].name) : Fd();
+      P2P_SET(found[i].metadata, read_metadata(opened.get(), *status, full));
     }
-    found.push_back(std::move(state));
-  }
+    return {};
+  }));
   return found;
 }
 

@@ -69,12 +69,10 @@ class FileSharer {
     P2P_TRY(partial.claim(job_.content, true));
     if (partial.may_be_unsynced()) return SharedFiles();
 
-    FolderCursor cursor(partial.fd().get());
+    const std::vector<std::optional<FileStamp>> linked = link_all(partial);
     for (std::size_t i = 0; i < entries_.size(); ++i) {
       if (!entries_[i].is_file()) continue;
-      const bool is_wanted = matches_[i].is_usable && !stop_.stop_requested();
-      const auto linked = is_wanted ? link(i, partial, cursor) : std::nullopt;
-      files.push_back(linked ? FileEvidence::of_own_write(*linked) : FileEvidence());
+      files.push_back(linked[i] ? FileEvidence::of_own_write(*linked[i]) : FileEvidence());
       if (files.back().size_bytes() != entries_[i].size_bytes) clear_hashes(i, shared.hashes);
     }
     shared.index = index_of_stored(*job_.manifest, files);
@@ -337,6 +335,21 @@ class FileSharer {
       hashes[chunk] = {};
   }
 
+  // By entry; see link().
+  std::vector<std::optional<FileStamp>> link_all(const PartialFolder& partial) const {
+    std::vector<std::optional<FileStamp>> stamps(entries_.size());
+    const auto link_range = [&](std::size_t first, std::size_t end) {
+      FolderCursor cursor(partial.fd().get());
+      for (std::size_t i = first; i < end && !stop_.stop_requested(); ++i)
+        if (matches_[i].is_usable) stamps[i] = link(i, partial, cursor);
+      return Status();
+    };
+    // All files that replace a present one pass through the same temporary name.
+    (void)(partial.is_new() ? in_batches(entries_.size(), link_range)
+                            : link_range(0, entries_.size()));
+    return stamps;
+  }
+
   // Returns the stamp of the new name.
   std::optional<FileStamp> link(std::size_t entry, const PartialFolder& partial,
                                 FolderCursor& cursor) const {
@@ -348,7 +361,8 @@ class FileSharer {
     const std::string name = name_part(path);
     const Opened file = match.from.open();
     if (folder < 0 || !file.fd || !stamp_of(file.status).is_same_version(match.stamp)) return {};
-    const Opened present = try_open_beneath(folder, name, O_RDONLY, 0);
+    const Opened present =
+        partial.is_new() ? Opened() : try_open_beneath(folder, name, O_RDONLY, 0);
     if (present.fd && stamp_of(present.status).is_same_version(match.stamp)) return match.stamp;
     if (present.fd && !job_.ids && !has_same_ends(entry, file, present)) return {};
 
