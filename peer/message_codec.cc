@@ -229,6 +229,33 @@ void fields_of(auto& fields, Is<Heartbeat> auto& heartbeat) {
   fields.numbers("age", heartbeat.age_ms);
 }
 
+void offers_field(auto& fields, auto& offers, std::size_t most) {
+  const auto piece_fields = [&](auto& piece) {
+    fields.number(piece.entry, kMaxEntries - 1, "entry");
+    fields.numbers("block", piece.first_block, piece.blocks);
+    fields.check(piece.blocks > 0, "blocks", "none");
+  };
+  std::size_t pieces = 0;
+  const auto offer_fields = [&](auto& offer) {
+    chunk_field(fields, offer.chunk);
+    fields.numbers("tag", offer.tag);
+    fields.list(offer.pieces, kMaxPiecesInMessage - pieces, "pieces", piece_fields, 3);
+    fields.check(!offer.pieces.empty(), "pieces", "none");
+    pieces += offer.pieces.size();
+  };
+  fields.list(offers, most, "offers", offer_fields, 3);
+}
+
+void fields_of(auto& fields, Is<Prefixes> auto& prefixes) {
+  offers_field(fields, prefixes.offers, kMaxPiecesInMessage);
+}
+
+void fields_of(auto& fields, Is<PrefixProbe> auto& probe) {
+  offers_field(fields, probe.offers, kMaxProbedPrefixes);
+}
+
+void fields_of(auto& fields, Is<PrefixVerdict> auto& verdict) { fields.flag(verdict.pays, "pays"); }
+
 constexpr auto kMessageFields = [](auto& fields, auto& message) { fields_of(fields, message); };
 
 }  // namespace

@@ -19,6 +19,7 @@
 #include "content/layout.h"
 #include "content/outline.h"
 #include "content/partial_chunk.h"
+#include "content/prefix.h"
 #include "content/repeats.h"
 
 namespace p2p::peer {
@@ -37,6 +38,8 @@ inline constexpr std::size_t kMaxRangesInPartial = 4096;  // and so many chunks
 // Of all that a side has told to another; more is a violation.
 inline constexpr std::size_t kMaxRangesTold = 262'144;
 static_assert(kMaxRanges < kMaxRangesTold);
+inline constexpr std::size_t kMaxPiecesInMessage = 4096;  // of prefixes
+inline constexpr std::size_t kMaxProbedPrefixes = 8;
 // Requests one side may have unanswered with the other; more is a violation.
 inline constexpr std::size_t kMaxQueuedRequests = 256;
 
@@ -258,11 +261,30 @@ struct Heartbeat {
   bool operator==(const Heartbeat&) const = default;
 };
 
+// The next three are only for a side with Ability::kPrefixes.
+
+// The receiver may encode each of these chunks against its prefix, the next time that it sends the
+// chunk. An empty list withdraws all offers.
+struct Prefixes {
+  std::vector<PrefixOffer> offers;
+  bool operator==(const Prefixes&) const = default;
+};
+// Asks whether prefixes like these save so much that the sender needs no details.
+struct PrefixProbe {
+  std::vector<PrefixOffer> offers;
+  bool operator==(const PrefixProbe&) const = default;
+};
+struct PrefixVerdict {
+  bool pays = false;
+  bool operator==(const PrefixVerdict&) const = default;
+};
+
 // A message's number is its place here, from 1.
-using Message = std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give,
-                             Cancel, Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest,
-                             DetailPart, Partial, Source, Proof, Wanted, Urgency, RepeatsRequest,
-                             Repeats, Hold, LeaseRequest, Lease, Heartbeat>;
+using Message =
+    std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give, Cancel,
+                 Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest, DetailPart,
+                 Partial, Source, Proof, Wanted, Urgency, RepeatsRequest, Repeats, Hold,
+                 LeaseRequest, Lease, Heartbeat, Prefixes, PrefixProbe, PrefixVerdict>;
 
 // Canonical msgpack arrays, first element the message's number. decode refuses whatever is not a
 // message within its limits, and passes over elements that a later version has put behind those of

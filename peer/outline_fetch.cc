@@ -114,7 +114,22 @@ void OutlineFetch::on_part(ConnectionId connection, const OutlinePart& part, Tim
   // Who gave it is asked for details first.
   waiting_.insert(waiting_.begin(), {connection, now});
   asked_.reset();
+  sender_ = connection;
   actions_.push_back(OutlineDone{*std::move(outline)});
+}
+
+void OutlineFetch::probe(PrefixProbe probe, Time now) {
+  P2P_CHECK(sender_ && runs_.empty());
+  verdict_by_ = now + kOutlinePatience;
+  actions_.push_back(SendMessage{*sender_, std::move(probe)});
+}
+
+void OutlineFetch::on_verdict(ConnectionId connection, const PrefixVerdict& verdict) {
+  if (sender_ == connection) end_probe(verdict.pays);
+}
+
+void OutlineFetch::end_probe(bool pays) {
+  if (std::exchange(verdict_by_, kNever) != kNever) actions_.emplace_back(ProbeDone{pays});
 }
 
 void OutlineFetch::want_details(std::shared_ptr<const Outline> outline,
@@ -158,6 +173,10 @@ void OutlineFetch::on_detail(ConnectionId connection, const DetailPart& part, Ti
 void OutlineFetch::on_disconnected(ConnectionId connection, Time now) {
   std::erase_if(waiting_,
                 [&](const Neighbour& neighbour) { return neighbour.connection == connection; });
+  if (sender_ == connection) {
+    sender_.reset();
+    end_probe(false);
+  }
   if (asked_ != connection) return;
   asked_.reset();
   ask_next(now);
@@ -177,7 +196,7 @@ void OutlineFetch::give_up() {
 }
 
 Time OutlineFetch::next_timeout() const {
-  if (!wants_outline() && !wants_details()) return kNever;
+  if (!wants_outline() && !wants_details()) return verdict_by_;
   if (asked_) return std::min(answer_by_, deadline_);
   Time next = std::min(hope_until_, deadline_);
   for (const Neighbour& neighbour : waiting_) next = std::min(next, neighbour.not_before);
@@ -186,6 +205,7 @@ Time OutlineFetch::next_timeout() const {
 
 void OutlineFetch::on_timeout(Time now) {
   if (now < next_timeout()) return;
+  if (now >= verdict_by_) return end_probe(false);
   if (now >= deadline_) return give_up();
   if (asked_) {
     hope_until_ = now + kOutlinePatience;

@@ -44,7 +44,11 @@ struct DetailDone {
 };
 // All that came has been told.
 struct DetailsDone {};
-using OutlineAction = std::variant<SendMessage, Disconnect, OutlineDone, DetailDone, DetailsDone>;
+struct ProbeDone {
+  bool pays = false;  // also false without a response
+};
+using OutlineAction =
+    std::variant<SendMessage, Disconnect, OutlineDone, DetailDone, DetailsDone, ProbeDone>;
 
 class OutlineFetch {
  public:
@@ -59,7 +63,13 @@ class OutlineFetch {
   void on_detail(ConnectionId connection, const DetailPart& part, Time now);
   void on_disconnected(ConnectionId connection, Time now);
 
-  // After OutlineDone or DetailsDone; in ascending order. Ends in DetailsDone.
+  // The neighbour that has sent the outline, while it is connected.
+  std::optional<ConnectionId> sender() const { return sender_; }
+  // Sends the probe to that neighbour. Ends in ProbeDone.
+  void probe(PrefixProbe probe, Time now);
+  void on_verdict(ConnectionId connection, const PrefixVerdict& verdict);
+
+  // After OutlineDone, ProbeDone or DetailsDone; in ascending order. Ends in DetailsDone.
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups, Time now);
 
@@ -84,6 +94,7 @@ class OutlineFetch {
   void pass_over(Time again_at, Time now);
   void disconnect(ConnectionId connection, std::string text, Time now);
   void give_up();
+  void end_probe(bool pays);
 
   std::uint64_t total_bytes_;
   ByteRuns ranges_;
@@ -96,6 +107,8 @@ class OutlineFetch {
   Bytes collected_;
   std::uint32_t outline_bytes_ = 0;
   bool outline_done_ = false;
+  std::optional<ConnectionId> sender_;
+  Time verdict_by_ = kNever;  // while a probe is open
   std::shared_ptr<const Outline> outline_;
   std::deque<Run> runs_;
   std::deque<OutlineAction> actions_;

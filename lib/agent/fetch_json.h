@@ -40,8 +40,8 @@ void json_fields(auto& f, FetchProgress::PartSize& r) { P2P_KEYS(kRequired, entr
 void json_fields(auto& f, FetchProgress& r) {
   P2P_KEYS(kOptional, name, bytes_total, bytes_verified, bytes_fetched, bytes_reused, bytes_older,
            peers, share_of_limit, path);
-  P2P_KEYS(kSparse, bytes_origin, bytes_zero, bytes_repeated, bytes_in_flight, updated, part,
-           sha256);
+  P2P_KEYS(kSparse, bytes_origin, bytes_zero, bytes_repeated, bytes_in_flight, bytes_wire, updated,
+           part, sha256);
   f("folder", r.is_folder, Presence::kOptional);
   f("seconds", r.elapsed, Presence::kOptional);
   f("bytes_per_second", r.rate, Presence::kOptional);

@@ -147,6 +147,9 @@ struct SeedPathsRequest {
     if constexpr (kReadsJson<decltype(f)>) r.paths.assign(all.begin(), all.end());
     P2P_KEYS(kOptional, rehash);
     P2P_KEYS(kSparse, link, trackers, chunk_bytes, name, identity, keeps_id);
+    std::vector<std::string> older(r.older.begin(), r.older.end());
+    f("older", older, Presence::kSparse);
+    if constexpr (kReadsJson<decltype(f)>) r.older.assign(older.begin(), older.end());
     json_fields(f, r.tree);
     f("transient", r.is_transient, Presence::kSparse);
     bool is_wanted = true;  // an agent of 0.8.0 sends these events only on request

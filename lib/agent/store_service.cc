@@ -316,7 +316,9 @@ class SeedSession : public Session {
 };
 
 Started on_seed(LocalEngine& engine, const SeedPathsRequest& request, const Tell& tell) {
-  if (!std::ranges::all_of(request.seed.paths, [](const auto& path) { return path.is_absolute(); }))
+  const auto is_relative = [](const std::filesystem::path& path) { return path.is_relative(); };
+  if (std::ranges::any_of(request.seed.paths, is_relative) ||
+      std::ranges::any_of(request.seed.older, is_relative))
     return usage_error("the path to seed must be absolute");
   if (request.seed.chunk_bytes && !is_valid_chunk_size(*request.seed.chunk_bytes))
     return usage_error("invalid chunk size: it must be a power of two from 64KiB to 4MiB");

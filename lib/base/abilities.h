@@ -11,6 +11,7 @@ namespace p2p {
 // up to kSupported. They are still sent, since 0.8.0 checks each of them.
 enum class Ability : std::uint8_t {
   kSupported = 13,  // version 0.8.0 or later; see too_old_error()
+  kPrefixes = 14,   // prefixes, their probes, and compressed messages
 };
 
 // Also holds those that only a later version has a name for.
@@ -19,7 +20,7 @@ class Abilities {
   static constexpr std::uint8_t kHighest = 127;
 
   // All of this version.
-  static Abilities own() { return up_to(static_cast<std::uint8_t>(Ability::kSupported)); }
+  static Abilities own() { return up_to(static_cast<std::uint8_t>(Ability::kPrefixes)); }
   static Abilities up_to(std::uint8_t last) {
     Abilities all;
     for (std::uint8_t number = 1; number <= last; ++number) all.add(number);

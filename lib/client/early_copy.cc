@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include <cstring>
+#include <mutex>
 #include <shared_mutex>
 
 #include "agent/fetch_json.h"
@@ -12,9 +13,11 @@
 #include "client/shared_disk.h"
 #include "content/chunk_proofs.h"
 #include "engine/storage.h"
+#include "net/disk_thread.h"
 #include "os/disk_space.h"
 #include "storage/download/journal.h"
 #include "storage/records/url_copy.h"
+#include "storage/reuse/planner.h"
 #include "storage/update/update_plan.h"
 
 namespace p2p::client {
@@ -124,8 +127,7 @@ class OnlyCopy {
       if (open) std::ranges::move(open().value_or({}), std::back_inserter(sources));
     };
     if (const UpdatePlan* const plan = store_->update(); plan != nullptr && !proofs_)
-      add(plan->older_version(
-          bytes_of_chunks(layout_, missing_at_target(*store_, plan->manifest()))));
+      add(plan->older_version(missing_at_target(*store_, plan->manifest())));
     add(store_->earlier_version());
 
     earlier_ = agent::join_older(std::move(sources));
@@ -189,49 +191,97 @@ class OnlyCopy {
   Status failure_;
 };
 
+// Writes each chunk that the target lacks once, whichever thread brings it first.
+class EarlyWriter final : public ChunkWriter {
+ public:
+  EarlyWriter(const CopyOut& job, std::filesystem::path folder, std::stop_token stop)
+      : job_(job), folder_(std::move(folder)), stop_(std::move(stop)) {}
+
+  // Opens the target only now, since the agent may have the content already.
+  Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
+    P2P_ASSIGN(const bool is_due, claim(chunk, bytes.size()));
+    Status written = is_due ? copy_.store->write_chunk(chunk, bytes) : Status();
+    if (!written) has_failed_ = true;
+    return written;
+  }
+
+  void copy_from(const OpenOldSources& older, const std::stop_token& stop) {
+    const OldContents old(older().value_or({}));
+    (void)plan_reuse(
+        {*job_.manifest, old, Bitfield(layout_.chunk_count()), true, {1, nullptr, stop}}, *this);
+  }
+
+  // No write may be running.
+  EarlyCopy finish(bool is_confirmed) {
+    if (is_confirmed && !has_failed_) return copy_;
+    if (copy_.store) (void)copy_.store->discard();
+    return {};
+  }
+
+ private:
+  Result<bool> claim(ChunkIndex chunk, std::size_t bytes) {
+    const std::lock_guard lock(mutex_);
+    if (chunk >= layout_.chunk_count() || bytes != layout_.length_of(chunk))
+      return invalid_target_call();
+    if (!copy_.store) {
+      P2P_SET(copy_.store, open_target(job_, stop_));
+      wanted_ = missing_at_target(*copy_.store, *job_.manifest);
+    }
+    if (!wanted_.reset(chunk)) return false;
+
+    bytes_ += bytes;
+    if (bytes_ % kSpaceCheckBytes < bytes &&
+        !has_ample_space(folder_, layout_.total_bytes - bytes_)) {
+      has_failed_ = true;
+      return disk_full_error("the disk is filling up");
+    }
+    copy_.written.set(chunk);
+    return true;
+  }
+
+  const CopyOut& job_;
+  const Layout layout_ = job_.manifest->layout();
+  const std::filesystem::path folder_;
+  const std::stop_token stop_;
+  std::atomic<bool> has_failed_ = false;
+  std::mutex mutex_;  // guards the rest
+  EarlyCopy copy_{nullptr, Bitfield(layout_.chunk_count())};
+  Bitfield wanted_;
+  std::uint64_t bytes_ = 0;
+};
+
 }  // namespace
 
-EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& agent_store,
+EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
+                               const std::filesystem::path& agent_store,
                                const ConnectTarget& connect, const std::stop_token& stop) {
-  const Layout layout = job.manifest->layout();
   const auto place = place_of(job.target.output, *job.manifest);
   if (!place || Store::is_updated(*place, job.target.placement)) return {};
   const auto folder = is_mount_point(AT_FDCWD, *place) ? *place : place->parent_path() / ".";
-  if (!has_ample_space(folder, layout.total_bytes) ||
+  if (!has_ample_space(folder, job.manifest->layout().total_bytes) ||
       (job.target.copy == CopyMode::kAuto && may_clone(agent_store, folder)))
     return {};
   const Result<Fd> socket = connect();
   if (!socket) return {};
 
-  EarlyCopy copy{nullptr, Bitfield(layout.chunk_count())};
-  Bitfield wanted;
-  std::uint64_t bytes = 0;
-  const auto write = [&](const agent::TargetCall& call, MutableBytes slot) -> Status {
-    if (!copy.store) {  // only now, since the agent may have the content already
-      P2P_ASSIGN(copy.store, open_target(job, stop));
-      wanted = missing_at_target(*copy.store, *job.manifest);
-    }
-    if (call.op != agent::TargetCall::Op::kWrite || call.chunk >= wanted.size() ||
-        call.bytes != layout.length_of(call.chunk))
-      return invalid_target_call();
-    if (!wanted.reset(call.chunk)) return {};
-    bytes += call.bytes;
-    if (bytes % kSpaceCheckBytes < call.bytes &&
-        !has_ample_space(folder, layout.total_bytes - bytes))
-      return disk_full_error("the disk is filling up");
-    copy.written.set(call.chunk);
-    return copy.store->write_chunk(call.chunk, slot.first(call.bytes));
-  };
-  std::stop_source failed;
-  const std::stop_callback on_stop(stop, [&] { failed.request_stop(); });
+  EarlyWriter writer(job, folder, stop);
+  std::stop_source ended;
+  const std::stop_callback on_stop(stop, [&] { ended.request_stop(); });
   const auto handle = [&](const agent::TargetCall& call, MutableBytes slot) -> Result<std::size_t> {
-    if (!failed.stop_requested() && !write(call, slot)) failed.request_stop();
+    if (!ended.stop_requested() && (call.op != agent::TargetCall::Op::kWrite ||
+                                    !writer.write_chunk(call.chunk, slot.first(call.bytes))))
+      ended.request_stop();
     return std::size_t{0};
   };
-  if (agent::serve_target_calls(*socket, 1, handle, failed.get_token()) && !failed.stop_requested())
-    return copy;
-  if (copy.store) (void)copy.store->discard();
-  return {};
+  bool is_confirmed = false;
+  {
+    net::DiskThread copier;
+    if (older) copier.post([&] { writer.copy_from(older, ended.get_token()); });
+    is_confirmed =
+        agent::serve_target_calls(*socket, 1, handle, ended.get_token()) && !ended.stop_requested();
+    ended.request_stop();  // copy_out() does the rest on more threads
+  }
+  return writer.finish(is_confirmed);
 }
 
 Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,

@@ -19,8 +19,9 @@ using ConnectTarget = std::function<Result<Fd>()>;
 
 // Writes the chunks that the agent offers, unless the target can be cloned from `agent_store` or
 // its disk is short of space. Blocks until the request ends. Errors are left for copy_out() to
-// find.
-EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& agent_store,
+// find. Meanwhile it copies the chunks that `older` has unchanged; that may be null.
+EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
+                               const std::filesystem::path& agent_store,
                                const ConnectTarget& connect, const std::stop_token& stop);
 
 // Lets the agent download into the target. Blocks until the request ends. An error is that of the

@@ -200,10 +200,9 @@ class TargetWriter final : public engine::ProxyHandle {
       notes_.chunk_ranges.emplace_back(first, missing.next_clear(first));
     const UpdatePlan* const update = store_->update();
     if (update != nullptr && request_.pin) notes_.proven = update->proven_ranges();
-    const auto open =
-        update != nullptr && !request_.older
-            ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
-            : nullptr;
+    const auto open = update != nullptr && !request_.older
+                          ? update->older_version(missing, request_.pin)
+                          : nullptr;
     if (open) older_ = [open]() -> Result<std::vector<OldSource>> { return open().value_or({}); };
     return fetch(manifest);
   }
@@ -264,7 +263,8 @@ class TargetWriter final : public engine::ProxyHandle {
         manifest_->layout().total_bytes < kMinEarlyCopyBytes)
       return;
     if (const ConnectTarget connect = inner_->target_channel())
-      run_early(std::bind_front(copy_during_download, copy_job(), source_.folder, connect));
+      run_early(std::bind_front(copy_during_download, copy_job(), request_.older, source_.folder,
+                                connect));
   }
 
   // The job ends with the request. It has a thread of its own, since it mostly waits.

@@ -37,6 +37,13 @@ std::span<const ByteRun> runs_touching(const ByteRuns& runs, const ByteRun& othe
   return {first, std::ranges::lower_bound(first, runs.end(), other.end(), {}, &ByteRun::offset)};
 }
 
+bool is_mostly_within(const ByteRun& run, const ByteRuns& runs) {
+  std::uint64_t common = 0;
+  for (const ByteRun& each : runs_touching(runs, run))
+    common += std::min(each.end(), run.end()) - std::max(each.offset, run.offset);
+  return 2 * common > run.bytes;
+}
+
 ByteRuns limited_runs(const ByteRuns& runs, std::size_t max_runs, std::uint64_t max_bytes) {
   std::vector<std::pair<std::uint64_t, std::size_t>> gaps;  // and the run after each
   for (std::size_t i = 1; i < runs.size(); ++i)

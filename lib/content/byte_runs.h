@@ -24,6 +24,8 @@ ByteRuns runs_of_chunks(const Layout& layout, const Bitfield& chunks);
 // The bytes of a content that are in none of `taken`, which may overlap and be in any order.
 ByteRuns runs_outside(std::vector<ByteRun> taken, std::uint64_t total_bytes);
 std::span<const ByteRun> runs_touching(const ByteRuns& runs, const ByteRun& other);
+// Whether `runs` have more than half of the run's bytes.
+bool is_mostly_within(const ByteRun& run, const ByteRuns& runs);
 // Closes the shortest gaps until at most `max_runs` are left, and keeps the first `max_bytes`.
 ByteRuns limited_runs(const ByteRuns& runs, std::size_t max_runs, std::uint64_t max_bytes);
 

@@ -121,6 +121,7 @@ void Consumer::report_checked() {
 FetchProgress Consumer::with_earlier(FetchProgress now) const {
   now.bytes_origin += earlier.bytes_origin;
   now.bytes_fetched += earlier.bytes_fetched;
+  if (now.bytes_wire) *now.bytes_wire += earlier.bytes_wire.value_or(0);
   now.peers_met = std::max(now.peers_met, earlier.peers_met);
   // This attempt has found the data of the earlier ones on the disk.
   now.bytes_reused -=

@@ -23,6 +23,7 @@
 #include "engine/transfer_queries.h"
 #include "net/log.h"
 #include "origin/url.h"
+#include "storage/scan/scan.h"
 
 namespace p2p::engine {
 namespace {
@@ -151,6 +152,18 @@ void warn_about_access(const Contents& contents, const Network& network) {
       count, count == 1 ? " stored content is " : " stored contents are ",
       has_key ? "open to anyone with the link, without the cluster key; see `p2p list`"
               : "protected by a cluster key and not served, since the agent has no --cluster-key");
+}
+
+OpenOldSources open_as_older(const Transfer& transfer, Cache* cache) {
+  return [list = StoredList(cache, transfer.entry()), record = transfer.entry().record,
+          path = transfer.data_path()]() -> Result<std::vector<OldSource>> {
+    // The entry may be gone by now, which costs only bytes.
+    const auto manifest = list.manifest().value_or(nullptr);
+    if (!manifest) return std::vector<OldSource>();
+    auto files = FileSet::open(manifest, path, read_mode(record.tree()), record.parts());
+    if (!files) return std::vector<OldSource>();
+    return std::vector{OldSource{manifest->layout(), *std::move(files), manifest}};
+  };
 }
 
 }  // namespace
@@ -433,6 +446,42 @@ std::vector<Transfer*> Contents::candidates_for(const EntryRecord& record) const
   });
   for (const ContentId& id : may_have_objects_) candidates.push_back(get(id));
   return candidates;
+}
+
+OpenOldSources Contents::older_versions_of(const ContentId& id) const {
+  const Transfer* const own = get(id);
+  if (own == nullptr || !own->entry().manifest || own->entry().record.is_blob()) return nullptr;
+
+  std::vector<OpenOldSources> openers;
+  for (const std::filesystem::path& path : own->older_paths()) openers.push_back(older_at({path}));
+  // An agent reads a request's versions through its command, and only during the download.
+  if (!context_.cache)
+    for (const auto& consumer : own->consumers().all())
+      if (consumer->request.older) openers.push_back(consumer->request.older);
+
+  // A user's folder on another disk could hang, and with it all uploads from this one.
+  const MountPoint mount = mount_of(own->data_path());
+  std::vector<const CacheEntry*> intact;
+  for (const auto& [other, transfer] : transfers_)
+    if (const CacheEntry& each = transfer->entry();
+        lends_whole(each) && each.problem.kind == Problem::Kind::kNone &&
+        (each.record.in_store() || mount_of(transfer->data_path()) == mount))
+      intact.push_back(&each);
+  for (const ContentId& older : newest_versions(own->entry(), intact))
+    openers.push_back(open_as_older(*get(older), context_.cache.get()));
+  if (openers.empty()) return nullptr;
+
+  return [openers = std::move(openers)] {
+    std::vector<OldSource> sources;
+    for (const OpenOldSources& open : openers) {
+      const auto opened = open();
+      if (opened)
+        sources.insert(sources.end(), opened->begin(), opened->end());
+      else
+        net::log_warn(opened.error().message);
+    }
+    return sources;
+  };
 }
 
 std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool with_targets) const {

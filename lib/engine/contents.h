@@ -63,6 +63,9 @@ class Contents {
   // The entries whose files an entry with this record may share, the newest first. The files of
   // targets must not be linked.
   std::vector<FileSource> sources_for(const EntryRecord& record, bool with_targets = false) const;
+  // The older versions against which a content's chunks are encoded: those that a request has
+  // named, and then similar contents. Null if there is none.
+  OpenOldSources older_versions_of(const ContentId& id) const;
   // At least the entries that may have a file of this one.
   std::vector<Transfer*> candidates_for(const EntryRecord& record) const;
   // Shared files count once.

@@ -50,6 +50,8 @@ struct Context {
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
   std::function<void(const EntryRecord&)> on_sealed = nullptr;
+  // See Contents::older_versions_of().
+  std::function<OpenOldSources(const ContentId&)> find_older = nullptr;
   bool stores_changes = false;               // see EngineConfig
   OnSuspects on_suspects = report_suspects;  // for worker threads
   std::shared_ptr<OriginHost> origin_host = nullptr;

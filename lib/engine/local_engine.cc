@@ -204,6 +204,7 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
   context_->stores_changes = config_.stores_changes;
+  context_->find_older = std::bind_front(&Contents::older_versions_of, contents_.get());
   context_->siblings = siblings_.get();
   context_->check_notes = check_notes_.get();
   context_->origin_host =

@@ -38,6 +38,8 @@ struct SeedRequest {
   // Paths that are seeded already with the defaults of 0.8.0 keep their id while they are
   // unchanged.
   bool keeps_id = false;
+  // Chunks are encoded against these older versions for peers that have one. Absolute for an agent.
+  std::vector<std::filesystem::path> older = {};
 
   // Only a LocalEngine takes these. With any of them the paths are not walked.
   std::filesystem::path manifest = {};  // see LocalCopy

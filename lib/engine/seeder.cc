@@ -339,24 +339,27 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
                         known != nullptr && known->step() == Step::kServing},
                        context_.network));
   if (plan.action == SeedPlan::Action::kNothing) {
+    if (!request.older.empty()) known->set_older_paths(request.older);
     done(context_.network.link_of(known->entry().record));
     return {};
   }
   if (known == nullptr && context_.evictor != nullptr) P2P_TRY(context_.evictor->admit(false));
   scan.notes.insert(scan.notes.end(), plan.notes.begin(), plan.notes.end());
   if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
-  carry_out(plan, request.is_transient, std::move(scanned), done);
+  carry_out(plan, request, std::move(scanned), done);
   return {};
 }
 
-void Seeder::carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned,
+void Seeder::carry_out(const SeedPlan& plan, const SeedRequest& request, Scanned scanned,
                        const OnLink& done) {
+  const bool is_transient = request.is_transient;
   const ContentId& id = plan.record.content;
   const bool is_known = contents_.get(id) != nullptr;
   Transfer& transfer =
       is_known
           ? *contents_.get(id)
           : contents_.add(id, context_.cache ? context_.cache : in_place_storage(context_.loop));
+  if (!request.older.empty()) transfer.set_older_paths(request.older);
   const CacheEntry& entry = transfer.entry();
   const bool keeps_copy = plan.action == SeedPlan::Action::kKeepCopy;
   // Its manifest may have been lost until this scan.
@@ -443,7 +446,7 @@ void Seeder::on_copied(const CacheEntry& source, Status outcome) {
     context_.cache->index(transfer->entry(), nullptr);
     context_.evictor->on_added();
     transfer->edit().save(end);
-    return transfer->restore();
+    return transfer->on_moved();
   }
   if (transfer == nullptr) return context_.cache->remove(source, end);
   if (is_seeded) context_.cache->remove_data(source);  // otherwise a new download owns the data

@@ -36,7 +36,8 @@ class Seeder {
   // Unless it fails, `done` follows; within the call if nothing has to be saved.
   Status serve(const SeedRequest& request, Scanned scanned, const SeedEvents& events,
                const OnLink& done);
-  void carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned, const OnLink& done);
+  void carry_out(const SeedPlan& plan, const SeedRequest& request, Scanned scanned,
+                 const OnLink& done);
   Status begin_copy(const ContentId& id);
   void on_copied(const CacheEntry& source, Status outcome);
   void end_copy(const ContentId& id, const Status& outcome);

@@ -42,6 +42,11 @@ bool serves_data(const node::HostedSwarm* swarm) {
   return swarm != nullptr && swarm->session().running() && !swarm->session().is_unloaded();
 }
 
+// A swarm never offers a chunk again that it once found changed.
+bool serves_all(const node::HostedSwarm* swarm) {
+  return serves_data(swarm) && swarm->session().swarm().complete();
+}
+
 // They look at the entry later, so a call in unhost() also covers the step that follows it.
 void tell_siblings(Context& context, const EntryRecord& record) {
   if (context.siblings != nullptr && record.is_blob()) context.siblings->on_changed(record.content);
@@ -184,6 +189,18 @@ void Transfer::restore() {
     consumers_.add(detached(context_, record, part));
   save_intent(edit_, consumers_);
   look();
+}
+
+void Transfer::on_moved() {
+  if (!stage_.is(Step::kServing) || !serves_all(swarm_)) return restore();
+
+  is_saved_complete_ = true;
+  consumers_.suspend();
+  edit_.begin_look();
+  storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking), [this](Found found) {
+                   const bool is_intact = found.files && !found.has_suspects && !must_check_;
+                   is_intact ? on_looked(std::move(found)) : look();
+                 }));
 }
 
 // Brings everything in line with the consumers.
@@ -774,8 +791,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   if (context_.cache) context_.cache->remove_damaged(edit_);
   if (context_.cache) context_.cache->index(entry_, blob_ ? blob_->ids() : nullptr);
   if (is_added && context_.evictor != nullptr) context_.evictor->on_added();
-  // A swarm never offers a chunk again that it once found changed.
-  if (*sealed && (is_suspect_ || !serves_data(swarm_) || !swarm_->session().swarm().complete())) {
+  if (*sealed && (is_suspect_ || !serves_all(swarm_))) {
     edit_.save();
     return context_.is_stopping() ? fail({}, context_.stopping_error())
                                   : serve(*std::move(sealed), encode_manifest(*entry_.manifest));
@@ -815,9 +831,9 @@ void Transfer::complete_consumers(std::uint64_t until) {
 }
 
 void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifest) {
-  // Peers may be waiting in the swarm of look() or load_list().
-  const bool is_reloaded =
-      stage_.is(Step::kLooking) && swarm_ != nullptr && swarm_->session().is_unloaded();
+  // Peers may be waiting in the swarm of look() or load_list(), or fetching in that of on_moved().
+  const bool is_reloaded = stage_.is(Step::kLooking) && swarm_ != nullptr &&
+                           (swarm_->session().is_unloaded() || (!download_ && serves_all(swarm_)));
   if (!is_reloaded && (swarm_ == nullptr || download_ || swarm_->session().running())) {
     unhost();
     host();
@@ -938,6 +954,7 @@ void Transfer::host() {
     if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));  // others may pass
   };
   handlers.on_fetcher_gone = std::bind_front(context_.on_fetcher_gone, entry_.record.content);
+  handlers.find_older = std::bind_front(context_.find_older, entry_.record.content);
   handlers.on_banned = [this] {
     if (seeded_chunks_) seeded_chunks_->verify_uploads();
   };

@@ -82,6 +82,12 @@ class Transfer final : private Steps {
   const BlobFetch* blob() const { return blob_.get(); }
   // That the last download has taken from older versions.
   std::uint64_t older_bytes() const { return older_bytes_; }
+  std::filesystem::path data_path() const { return storage_->data_of(entry_.record); }
+  // The paths of SeedRequest::older. They are not saved.
+  const std::vector<std::filesystem::path>& older_paths() const { return older_paths_; }
+  void set_older_paths(std::vector<std::filesystem::path> paths) {
+    older_paths_ = std::move(paths);
+  }
   // False if its download in this process could not verify an object.
   bool is_verified() const { return unverified_.empty(); }
   bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
@@ -90,6 +96,8 @@ class Transfer final : private Steps {
   void attach(const std::shared_ptr<Consumer>& consumer, bool is_new = false);
   // Serves what the storage has, and resumes the detached requests of the record.
   void restore();
+  // The same after a seeded path was copied into the store, but its peers stay connected.
+  void on_moved();
   // Serves these complete files, in place of whatever it did.
   void serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifest);
   // Serves the content from a target that a command has updated and verified, without reading it.
@@ -182,6 +190,7 @@ class Transfer final : private Steps {
   std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
   unsigned repairs_ = 0;                         // of the running download
   std::uint64_t older_bytes_ = 0;
+  std::vector<std::filesystem::path> older_paths_;
   std::optional<std::int64_t> inherited_verification_;  // from a download, until it is sealed
   ListTimer list_timer_;
   BlobAttempts blob_attempts_;

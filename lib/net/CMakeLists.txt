@@ -8,10 +8,12 @@ add_library(p2p_net STATIC
   connection/connection_read.cc
   connection/connection_write.cc
   connection/drain_watch.cc
+  connection/effort.cc
   connection/fragments.cc
   connection/outbox.cc
   connection/parallel_connections.cc
   connection/path_watch.cc
+  connection/prefix_offers.cc
   connection/tcp_socket.cc
   connection/told_ranges.cc
   disk_thread.cc

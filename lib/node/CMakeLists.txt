@@ -24,6 +24,7 @@ add_library(p2p_node STATIC
   swarm/hosted_swarm.cc
   swarm/offer.cc
   swarm/outline_service.cc
+  swarm/prefix_service.cc
   swarm/segment_index_cache.cc
   swarm/swarm_session.cc
   table_owners.cc

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <array>
 #include <fstream>
+#include <sstream>
 #include <string>
 #include <thread>
 #include <vector>
@@ -60,8 +61,10 @@ std::uint64_t tasks_of_user(const std::filesystem::path& root) {
   return tasks;
 }
 
+using CpuSet = std::array<cpu_set_t, 8>;  // for the 8,192 CPUs that a kernel can have
+
 unsigned usable_cores(const std::filesystem::path& root) {
-  std::array<cpu_set_t, 8> allowed{};  // for the 8,192 CPUs that a kernel can have
+  CpuSet allowed{};
   std::int64_t least = std::max(1U, std::thread::hardware_concurrency());
   if (sched_getaffinity(0, sizeof allowed, allowed.data()) == 0)
     least = CPU_COUNT_S(sizeof allowed, allowed.data());
@@ -86,6 +89,26 @@ Resources read_resources(const std::filesystem::path& root) {
 const Resources& own_resources() {
   static const Resources resources = read_resources("/");
   return resources;
+}
+
+std::optional<Duration> read_idle_time(const std::filesystem::path& root) {
+  CpuSet allowed{};
+  if (sched_getaffinity(0, sizeof allowed, allowed.data()) != 0) return std::nullopt;
+
+  // proc_stat(5): the sums, and then a line "cpuN user nice system idle iowait ..." for each CPU.
+  std::ifstream file(root / "proc/stat");
+  std::optional<std::int64_t> ticks;
+  for (std::string line; getline(file, line) && line.starts_with("cpu");) {
+    if (line.starts_with("cpu ")) continue;
+    std::istringstream fields(line.substr(3));
+    std::size_t cpu = 0;
+    std::int64_t busy = 0, idle = 0, waiting = 0;
+    if (fields >> cpu >> busy >> busy >> busy >> idle >> waiting &&
+        CPU_ISSET_S(cpu, sizeof allowed, allowed.data()))
+      ticks = ticks.value_or(0) + idle + waiting;
+  }
+  if (!ticks) return std::nullopt;
+  return Duration(std::chrono::seconds(1)) / sysconf(_SC_CLK_TCK) * *ticks;
 }
 
 SpareTasks read_spare_tasks(const std::filesystem::path& root) {

@@ -5,6 +5,8 @@
 #include <filesystem>
 #include <optional>
 
+#include "base/time.h"
+
 namespace p2p {
 
 struct Resources {
@@ -17,6 +19,10 @@ struct Resources {
 Resources read_resources(const std::filesystem::path& root);
 // As of the first call.
 const Resources& own_resources();
+
+// The total time for which the CPUs that this process may use have been idle, or have waited for
+// I/O. Nothing if the kernel does not tell.
+std::optional<Duration> read_idle_time(const std::filesystem::path& root);
 
 // How many more processes and threads this one may start. Nothing: no such limit is known.
 struct SpareTasks {

@@ -43,7 +43,9 @@ add_library(p2p_storage STATIC
   reuse/file_pairs.cc
   reuse/file_source.cc
   reuse/old_contents.cc
+  reuse/older_files.cc
   reuse/planner.cc
+  reuse/prefix_plan.cc
   reuse/repeat_plan.cc
   reuse/reuse_plan.cc
   reuse/shared_files.cc

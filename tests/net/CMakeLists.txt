@@ -4,6 +4,7 @@ p2p_test(net
   chunk_buffer_test.cc
   chunk_inbox_test.cc
   disk_thread_test.cc
+  effort_test.cc
   far_end.cc
   file_watch_test.cc
   handshake_rate_test.cc
@@ -16,6 +17,7 @@ p2p_test(net
   fragments_test.cc
   path_watch_test.cc
   placed_read_test.cc
+  prefix_test.cc
   reassembly_test.cc
   service_health_test.cc
   slow_peer_test.cc

@@ -47,7 +47,10 @@ ChunkInbox inbox_lacking(const std::vector<ByteRange>& ranges) {
 }
 
 // Sends the ranges from an outbox to an inbox, checks them, and returns the bytes on the wire.
-std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges) {
+std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges,
+                        ByteView prefix = {}) {
+  const std::vector<ByteRange> all =
+      ranges.empty() ? std::vector<ByteRange>{{0, kTwoChunks.chunk_bytes}} : ranges;
   init_crypto();
   const Secret key = Secret::random();
   Sealer sealer(Cipher::kChaCha20Poly1305, key);
@@ -61,7 +64,10 @@ std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges
     for (const ByteRange& range : block->ranges)
       to = std::copy_n(&chunk[range.offset], range.bytes, to);
     const MutableBytes bytes(buffer->payload(), block->bytes);
-    outbox.on_read(*block, buffer, compress(bytes));
+    const PrefixUse use{prefix, 0, block->offset, std::uint32_t(bytes_of_ranges(all))};
+    outbox.on_read(
+        *block, buffer,
+        compress(bytes, Effort::kFast, prefix.empty() ? std::nullopt : std::optional(use)));
   }
   Bytes out, plain(kPartBytes);
   std::size_t sent = 0, received = 0;
@@ -70,18 +76,22 @@ std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges
     const Outbox::Filled filled = outbox.fill(out, &sealer, kTwoChunks, 5000);
     sent += filled.frame.size();
     const ByteView body = opener.open(filled.frame).value();
-    const std::uint32_t field = get_u32(body.data() + 4), offset = field & ~kCompressedBit;
-    ByteView payload = body.subspan(kDataHeaderBytes);
-    if (field != offset) payload = ByteView(plain).first(decompress(payload, plain).value());
-    const auto progress = field != offset ? inbox.on_decompressed(1, offset, payload, kTwoChunks)
-                                          : inbox.on_data(1, offset, payload, kTwoChunks);
+    const std::uint32_t field = get_u32(body.data() + 4), offset = field & (kPrefixBit - 1);
+    const ByteView payload = body.subspan(kDataHeaderBytes);
+    const auto progress = [&] {
+      if (field == offset) return inbox.on_data(1, offset, payload, kTwoChunks);
+      if ((field & kPrefixBit) != 0)
+        return inbox.on_prefixed(1, offset, PrefixedFrame::parse(payload).value(), kTwoChunks);
+      const std::size_t size = decompress(payload, plain).value();
+      return inbox.on_decompressed(1, offset, ByteView(plain).first(size), kTwoChunks);
+    }();
     REQUIRE(progress.has_value());
     received += progress->bytes;
     whole = progress->whole;
+    for (const PrefixedFrame& frame : progress->prefixed)
+      REQUIRE(frame.decode(prefix, {whole->payload(), kTwoChunks.chunk_bytes}));
     REQUIRE(filled.ends.has_value() == (whole != nullptr));
   }
-  const std::vector<ByteRange> all =
-      ranges.empty() ? std::vector<ByteRange>{{0, kTwoChunks.chunk_bytes}} : ranges;
   CHECK(received == bytes_of_ranges(all));
   for (const ByteRange& range : all)
     REQUIRE(std::memcmp(&chunk[range.offset], whole->payload() + range.offset, range.bytes) == 0);
@@ -112,7 +122,7 @@ TEST_CASE("what does not become smaller is sent as it is") {
   CHECK(parts.at(1).compressed_bytes == 0);
 }
 
-TEST_CASE("runs of zeros are left out at any alignment, with either effort") {
+TEST_CASE("runs of zeros are left out at any alignment, with any effort") {
   for (std::uint64_t seed = 0; seed < 100; ++seed) {
     Random random(seed);
     Bytes plain(kPartBytes + random.below(kPartBytes));
@@ -123,7 +133,7 @@ TEST_CASE("runs of zeros are left out at any alignment, with either effort") {
       data_bytes += extent;
       at += extent + 4096 + random.below(seed % 2 == 0 ? 100 : 200'000);
     }
-    for (const Effort effort : {Effort::kZerosOnly, Effort::kFull}) {
+    for (const Effort effort : {Effort::kZerosOnly, Effort::kFastest, Effort::kHigh}) {
       Bytes block = plain;
       const auto parts = compress(block, effort);
       std::size_t sent = 0;
@@ -188,19 +198,6 @@ TEST_CASE("compressed bytes that lie are refused, and take no more memory than t
   }
 }
 
-TEST_CASE("after some that did not become smaller, few are tried, until one does") {
-  CompressionChoice choice;
-  for (unsigned i = 0; i < CompressionChoice::kMisses; ++i) {
-    CHECK(choice.tries_next());
-    choice.on_tried(false);
-  }
-  unsigned tried = 0;
-  for (unsigned i = 0; i < 10 * CompressionChoice::kSeldom; ++i) tried += choice.tries_next();
-  CHECK(tried == 10);
-  choice.on_tried(true);
-  CHECK(choice.tries_next());
-}
-
 TEST_CASE("whole chunks and random ranges arrive compressed, between incompressible parts") {
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     CAPTURE(seed);
@@ -215,6 +212,13 @@ TEST_CASE("whole chunks and random ranges arrive compressed, between incompressi
       ranges.push_back({at, length()});
     CHECK(send_ranges(chunk, {}) < chunk.size() * 3 / 4);
     CHECK(send_ranges(chunk, ranges) < bytes_of_ranges(ranges) * 4 / 5);
+
+    Bytes prefix = chunk;
+    for (std::size_t at = 0; at < prefix.size(); at += 1 + random.below(400)) prefix[at] ^= 1;
+    CHECK(send_ranges(chunk, {}, prefix) < chunk.size() / 10);
+    CHECK(send_ranges(chunk, ranges, prefix) < bytes_of_ranges(ranges) / 8);
+    std::fill_n(&prefix[seed % 3 * kPartBytes], kPartBytes, 0);
+    CHECK(send_ranges(chunk, {}, prefix) > kPartBytes);
   }
 }
 
@@ -241,6 +245,36 @@ TEST_CASE("a compressed frame must start at the next missing byte and end within
   }
 }
 
+TEST_CASE("a frame with a prefix that lies is refused, or stays within its ranges") {
+  const Bytes prefix = random_bytes(20'000, 1);
+  Bytes payload = prefix;
+  payload.resize(compress(payload, Effort::kFast, {{prefix, 7, 0, 20'000}}).at(0).compressed_bytes);
+  for (std::uint64_t seed = 0; seed < 2000; ++seed) {
+    Random random(seed);
+    Bytes changed = payload;
+    changed[random.below(changed.size())] ^= static_cast<std::uint8_t>(1 + random.below(255));
+    if (random.chance(0.1)) changed.resize(random.below(changed.size()));
+    auto frame = PrefixedFrame::parse(changed);
+    if (!frame) continue;
+
+    REQUIRE(frame->plain_bytes <= kPartBytes);
+    Bytes chunk(frame->plain_bytes + 2, 0xee);
+    frame->ranges = {{1, frame->plain_bytes}};
+    (void)frame->decode(prefix, chunk);
+    REQUIRE((chunk.front() == 0xee && chunk.back() == 0xee));
+    // No later frame of this thread gets the prefix.
+    REQUIRE_FALSE(decompress(ByteView(payload).subspan(PrefixedFrame::kHeaderBytes), chunk));
+  }
+}
+
+TEST_CASE("the frames with a prefix that wait for their chunk are few") {
+  ChunkInbox inbox(std::make_shared<BufferPool>());
+  inbox.on_requested(1);
+  std::uint32_t frames = 0;
+  while (inbox.on_prefixed(1, frames * 100, {.plain_bytes = 100}, kTwoChunks)) ++frames;
+  CHECK(frames == kMaxChunkBytes / kPartBytes);
+}
+
 TEST_CASE("a compressed payload is exactly one standard zstd frame") {
   const Bytes frame = frame_of_zeros(1000);
   const Bytes skippable = {0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0};
@@ -257,27 +291,6 @@ TEST_CASE("a compressed payload is exactly one standard zstd frame") {
   CHECK_FALSE(accepts(skippable, frame));
   CHECK_FALSE(accepts(legacy, {}));
   CHECK_FALSE(accepts(frame, legacy));
-}
-
-TEST_CASE("a link is slow only while data waits in it, and a burst does not make it fast") {
-  LinkSpeed link;
-  Time now{};
-  Duration round_trip = std::chrono::microseconds(200);
-  const auto send = [&](int frames, int gap_ms, std::size_t unacknowledged) {
-    for (int i = 0; i < frames; ++i)
-      link.on_frame(kMinChunkBytes, unacknowledged, round_trip,
-                    now += std::chrono::milliseconds(gap_ms));
-    return link.is_slow();
-  };
-  CHECK_FALSE(send(3, 10, 100'000).has_value());
-  CHECK(send(5, 10, 100'000) == true);
-  CHECK(send(8, 0, 100'000) == true);
-  CHECK(send(40, 1, 100'000) == false);
-  CHECK(send(40, 500, LinkSpeed::kMinBacklogBytes - 1) == false);
-  CHECK(send(40, 10, LinkSpeed::kMinBacklogBytes) == true);
-  round_trip = std::chrono::milliseconds(10);
-  CHECK(send(40, 1, 0) == false);
-  CHECK(send(40, 10, 0) == true);
 }
 
 TEST_CASE("a receiver is overloaded while its thread is hardly ever idle") {

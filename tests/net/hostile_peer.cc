@@ -6,6 +6,7 @@
 
 #include <catch2/catch.hpp>
 
+#include "net/connection/compression.h"
 #include "net/sockets/address.h"
 
 namespace p2p::test {
@@ -150,7 +151,10 @@ std::optional<HostilePeer::Frame> HostilePeer::next_frame() {
 std::optional<net::WireMessage> HostilePeer::next_message() {
   while (const auto frame = next_frame()) {
     if (frame->kind != FrameKind::kMessage) continue;
-    auto message = net::decode_wire(frame->body);
+    auto message = net::decode_wire(
+        frame->body.at(0) == net::kCompressedMessage
+            ? net::decompress_message(ByteView(frame->body).subspan(1), kMaxMessageBytes).value()
+            : frame->body);
     REQUIRE(message.has_value());
     return std::move(*message);
   }

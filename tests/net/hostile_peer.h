@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "crypto/handshake.h"
+#include "crypto/prefix_key.h"
 #include "net/transport/wire_message.h"
 
 namespace p2p::test {
@@ -72,6 +73,8 @@ class HostilePeer {
   // Reads to the end: the Bye of the other side, or nothing where it closed without one.
   std::optional<peer::Bye> bye();
 
+  // For a peer that has dialled.
+  PrefixKey prefix_key() const { return {session_->parallel_connections, true}; }
   Socket& socket() { return socket_; }
 
  private:

@@ -258,9 +258,8 @@ TEST_CASE("a connection whose writes never block is measured when the kernel has
   const Time start{};
   pace.on_write(start);
   pace.on_written(kChunk, start);
-  CHECK_FALSE(pace.is_slow());
   CHECK(pace.on_drained(start + std::chrono::milliseconds(80)));
-  CHECK(pace.is_slow());
+  CHECK(pace.ahead_bytes() < SendPace::kFastBytes);
   // The tail of a write that was measured already is no sample.
   pace.on_drained(start + std::chrono::seconds(1));
   CHECK(pace.frame_bytes() == SendPace::kEfficientFrameBytes);
@@ -282,5 +281,4 @@ TEST_CASE(
   CHECK(run(1000) == SendPace::kFirstBytes);
   CHECK(run(2'000'000) == SendPace::kMostBytes);
   CHECK(run(1000) == SendPace::kMostBytes);
-  CHECK_FALSE(pace.is_slow());
 }

@@ -52,6 +52,17 @@ TEST_CASE("a cgroup's quota and the affinity limit the cores") {
   CHECK(cores_with("sys/fs/cgroup/cpu/pod/cpu.cfs_quota_us", "100000\n") == 1);
 }
 
+TEST_CASE("the idle time is that of the CPUs that this process may use") {
+  const test::TempFolder root;
+  CHECK_FALSE(read_idle_time(root.path()));
+  create_directories(root.path() / "proc");
+  std::ofstream(root.path() / "proc/stat")
+      << "cpu  9 9 9 900000 900000 9\ncpu" << sched_getcpu() << " 1 2 3 " << sysconf(_SC_CLK_TCK)
+      << " " << 2 * sysconf(_SC_CLK_TCK) << " 6 7\ncpu8191 1 2 3 400000 5 6 7\nintr 5\n";
+  CHECK(read_idle_time(root.path()) == std::chrono::seconds(3));
+  CHECK(read_idle_time("/") > Duration::zero());
+}
+
 TEST_CASE("pools grow with the cores, as far as the memory allows") {
   constexpr std::uint64_t kM = 1 << 20, kG = 1 << 30;
   CHECK(pool_sizes({1, 64 * kM}) == PoolSizes{1, 1, 3, 48 * kM, 64 * kM});

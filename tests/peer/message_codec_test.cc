@@ -58,6 +58,10 @@ std::vector<Message> one_of_each() {
           LeaseRequest{},
           Lease{5, 70000},
           Heartbeat{4000},
+          Prefixes{},
+          Prefixes{{{7, UINT64_MAX, {{0, 0, 1}, {70000, 300, 9}}}, {9, 1, {{}}}}},
+          PrefixProbe{{{7, 5, {{1, 2, 3}}}}},
+          PrefixVerdict{true},
           Bye{ByeReason::kFull, "no free slot", 0},
           Partial{},
           Source{PeerId{{1, 2, 3}}, 7, 300},
@@ -74,7 +78,17 @@ Message random_message(Random& random) {
     for (ChunkIndex& chunk : chunks) chunk = number(kMaxChunks);
     return chunks;
   };
-  switch (random.below(13)) {
+  switch (random.below(14)) {
+    case 13: {
+      std::vector<PrefixOffer> offers(random.below(kMaxProbedPrefixes + 1));
+      for (PrefixOffer& offer : offers) {
+        offer = {number(kMaxChunks), random.next(), std::vector<PrefixPiece>(1 + random.below(9))};
+        for (PrefixPiece& piece : offer.pieces)
+          piece = {number(kMaxEntries), number(UINT32_MAX), 1 + number(UINT32_MAX)};
+      }
+      if (random.chance(0.3)) return PrefixProbe{offers};
+      return Prefixes{offers};
+    }
     case 11:
       return Hold{list(), list()};
     case 12: {

@@ -307,3 +307,23 @@ TEST_CASE("the requests name the ranges, and those for details their scope") {
   REQUIRE(fetch.asked<DetailRequest>().size() == 1);
   CHECK(fetch.asked<DetailRequest>()[0].second.scope == outline_scope(ranges));
 }
+
+TEST_CASE("a probe ends with the verdict of the outline's sender, or without one") {
+  Fetch fetch;
+  fetch.core.on_connected(1, fetch.now);
+  fetch.core.on_connected(2, fetch.now);
+  fetch.give(1);
+  fetch.core.on_verdict(1, {true});  // nobody has asked yet
+  fetch.core.probe({}, fetch.now);
+  REQUIRE(fetch.asked<PrefixProbe>().at(0).first == 1);
+  fetch.core.on_verdict(2, {true});
+  CHECK(fetch.all<ProbeDone>().empty());
+
+  const int ending = GENERATE(0, 1, 2);
+  if (ending == 1) fetch.core.on_disconnected(1, fetch.now);
+  if (ending == 2) fetch.wait(kOutlinePatience);
+  fetch.core.on_verdict(1, {true});
+  REQUIRE(fetch.all<ProbeDone>().size() == 1);
+  CHECK(fetch.all<ProbeDone>()[0]->pays == (ending == 0));
+  CHECK(fetch.core.next_timeout() == kNever);
+}

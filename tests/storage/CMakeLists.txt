@@ -13,6 +13,7 @@ p2p_test(
   permissions_test.cc
   place_test.cc
   planner_test.cc
+  prefix_plan_test.cc
   repeats_test.cc
   reuse_test.cc
   scan_test.cc

@@ -34,38 +34,6 @@ std::uint64_t least_free(std::uint64_t reserve) {
   return reserve - reserve / kReserveToSparedRatio;
 }
 
-Version version_of(const EntryRecord& record) {
-  return {record.content, record.name, record.bytes, record.added};
-}
-
-bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
-  if (stored.unloaded) return resembles(*stored.unloaded->sample, wanted);
-  return stored.manifest && resembles(wanted, *stored.manifest);
-}
-
-// An updated target may be the very one that the download replaces, so only its stored chunks
-// count.
-bool lends_whole(const CacheEntry& entry) {
-  return entry.is_complete() && !entry.record.has_updated_target();
-}
-
-// Compares the newest first, since a store may have thousands of versions.
-std::vector<ContentId> newest_versions(const CacheEntry& wanted,
-                                       const std::vector<const CacheEntry*>& stored) {
-  std::multimap<std::int64_t, const CacheEntry*, std::greater<>> by_age;
-  for (const CacheEntry* const other : stored) by_age.emplace(other->record.added, other);
-
-  std::vector<ContentId> ids;
-  for (const auto& [added, other] : by_age) {
-    Version version = version_of(other->record);
-    version.resembles = !other->record.is_blob() && resembles_stored(*wanted.manifest, *other);
-    if (!older_versions(version_of(wanted.record), {version}).empty())
-      ids.push_back(version.content);
-    if (ids.size() == kMaxOlder) break;
-  }
-  return ids;
-}
-
 std::uint64_t evictable_bytes(Transfer& transfer) {
   const auto chunks = transfer.consumers().evictable();
   return chunks.empty() ? 0 : bytes_of_chunks(transfer.entry().manifest->layout(), chunks);

@@ -1,6 +1,7 @@
 #include "engine/cache/older.h"
 
 #include <algorithm>
+#include <map>
 
 #include "absl/strings/ascii.h"
 #include "base/transformed.h"
@@ -25,6 +26,15 @@ bool are_alike(const Version& a, const Version& b) {
   const auto [less, more] = std::minmax(a.bytes, b.bytes);
   return more / kMaxOlderRatio <= less && (b.resembles || (stem_of(a.name) == stem_of(b.name) &&
                                                            part_of(a.name) == part_of(b.name)));
+}
+
+Version version_of(const EntryRecord& record) {
+  return {record.content, record.name, record.bytes, record.added};
+}
+
+bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
+  if (stored.unloaded) return resembles(*stored.unloaded->sample, wanted);
+  return stored.manifest && resembles(wanted, *stored.manifest);
 }
 
 }  // namespace
@@ -80,6 +90,27 @@ std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version
   });
   if (others.size() > kMaxOlder) others.resize(kMaxOlder);
   return transformed(others, &Version::content);
+}
+
+bool lends_whole(const CacheEntry& entry) {
+  return entry.is_complete() && !entry.record.has_updated_target();
+}
+
+// Compares the newest first, since a store may have thousands of versions.
+std::vector<ContentId> newest_versions(const CacheEntry& wanted,
+                                       const std::vector<const CacheEntry*>& stored) {
+  std::multimap<std::int64_t, const CacheEntry*, std::greater<>> by_age;
+  for (const CacheEntry* const other : stored) by_age.emplace(other->record.added, other);
+
+  std::vector<ContentId> ids;
+  for (const auto& [added, other] : by_age) {
+    Version version = version_of(other->record);
+    version.resembles = !other->record.is_blob() && resembles_stored(*wanted.manifest, *other);
+    if (!older_versions(version_of(wanted.record), {version}).empty())
+      ids.push_back(version.content);
+    if (ids.size() == kMaxOlder) break;
+  }
+  return ids;
 }
 
 }  // namespace p2p::engine

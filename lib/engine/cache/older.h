@@ -10,6 +10,7 @@
 
 #include "base/id.h"
 #include "content/manifest.h"
+#include "engine/cache_entry.h"
 
 namespace p2p::engine {
 
@@ -43,5 +44,13 @@ bool resembles(const Manifest& wanted, const Manifest& other);
 
 // The youngest first.
 std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> others);
+
+// Whether all of the entry can serve as an older version. An updated target may be the very one
+// that a download replaces, so only its stored chunks can.
+bool lends_whole(const CacheEntry& entry);
+
+// The newest versions of `wanted` among `stored`, at most kMaxOlder. `wanted` needs its manifest.
+std::vector<ContentId> newest_versions(const CacheEntry& wanted,
+                                       const std::vector<const CacheEntry*>& stored);
 
 }  // namespace p2p::engine

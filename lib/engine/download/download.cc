@@ -93,6 +93,7 @@ Download::~Download() {
 node::SessionHandlers Download::session_handlers() {
   node::SessionHandlers handlers;
   handlers.on_completed = [this] { finish(); };
+  handlers.find_older = std::bind_front(context_.find_older, entry_.record.content);
   handlers.on_chunk = [this](ChunkIndex chunk) { on_chunk(chunk); };
   handlers.on_store_failed = [this](const Error& why) { end(why.on(destination_->side())); };
   handlers.on_source_failed = [this](const Error& why) {

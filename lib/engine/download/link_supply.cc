@@ -166,9 +166,8 @@ class LinkSupply final : public Supply {
       settled.set(i);
 
     if (!settled.all()) {
-      const Layout layout = entry.manifest->layout();
       if (const UpdatePlan* const plan = store.update(); plan != nullptr && !older_)
-        add_older(plan->older_version(layout.total_bytes - bytes_of_chunks(layout, settled)));
+        add_older(plan->older_version(Bitfield(settled.size(), true) -= settled));
       if (context.cache) add_older(context.evictor->older_versions_of(entry));
       add_older(store.earlier_version());
       if (older_)
@@ -180,11 +179,12 @@ class LinkSupply final : public Supply {
 
   void fill_repeats(OldSearch::Found found) {
     const Bitfield have = found.composed |= disk_.store()->resumed();
-    if (!found.plan) edit.set_borrowed({});
+    if (!found.plan && !found.prefixes) edit.set_borrowed({});
     if (!found.plan && disk_.shared())
       found.plan = disk_.shared()->plan(*entry.manifest, disk_.store());
 
     const auto io = disk_.connect(std::move(found.plan), nullptr);
+    io->prefixes = std::move(found.prefixes);
     repeats_ = RepeatFill::begin(download.session(), io, have, disk_.wanted(), disk_, fail_);
     download.start_transfer(io, have, {}, [this] { tick(net::Loop::now()); });
   }

@@ -10,6 +10,11 @@
 #include "net/log.h"
 
 namespace p2p::engine {
+namespace {
+
+std::size_t size_on_wire(Bytes data) { return net::compressed_size(std::move(data)); }
+
+}  // namespace
 
 OldSearch::OldSearch(Work work, std::function<void(const Error&)> failed)
     : work_(std::move(work)), failed_(std::move(failed)) {}
@@ -25,6 +30,8 @@ void OldSearch::close() {
   stop();
   search_.reset();
   old_.reset();
+  if (older_files_) older_files_->close();
+  prefixes_.reset();
   outline_.reset();
   planned_ = {};
   details_ = {};
@@ -67,6 +74,9 @@ void OldSearch::plan() {
     return done_({nullptr, Bitfield(settled_.size())});
 
   old_ = std::make_shared<OldContents>(std::exchange(sources_, {}));
+  older_files_ =
+      std::make_shared<OlderFiles>(manifest_, [sources = old_->sources()] { return sources; });
+  session_->lend_older(older_files_);
   const auto job = [this, stop = stop_.get_token()] {
     return plan_reuse({*manifest_, *old_, settled_, need_ == Need::kRequired, {.stop = stop}},
                       *writer_);
@@ -104,6 +114,7 @@ void OldSearch::index() {
     details_ready_ = true;
     on_details();
   };
+  handlers.on_verdict = [this](bool pays) { on_verdict(pays); };
   const int times = need_ == Need::kRequired ? kRequiredOutlineTimes : 1;
   ByteRuns ranges = limited_runs(planned_.missing, kMaxOutlineRanges, kMaxOutlinedBytes);
   if (bytes_of_runs(ranges) == total) ranges.clear();
@@ -129,10 +140,37 @@ void OldSearch::on_outline(std::optional<Outline> outline) {
 void OldSearch::search() {
   if (!indexed_ || !outline_known_ || stop_.stop_requested()) return;
   if (!outline_) return finish_without_search();
-  work_([this] { search_.emplace(outline_, old_, planned_.missing); },
-        [this] {
-          if (!stop_.stop_requested()) want_details();
-        });
+  const auto job = [this, stop = stop_.get_token()] {
+    search_.emplace(outline_, old_, planned_.missing);
+    plan_prefixes(search_->found(), stop);
+  };
+  work_(job, [this] {
+    if (!stop_.stop_requested()) prefixes_ ? session_->probe_prefixes(*prefixes_) : want_details();
+  });
+}
+
+void OldSearch::plan_prefixes(std::span<const ReusePlan::Known> known,
+                              const std::stop_token& stop) {
+  auto plan = std::make_shared<const PrefixPlan>(PrefixPlan::Job{
+      older_files_, Bitfield(settled_) |= planned_.composed, known, size_on_wire, {.stop = stop}});
+  if (!plan->chunks().empty()) prefixes_ = std::move(plan);
+}
+
+// Other neighbours may have the older version even if this one does not, so the prefixes stay.
+void OldSearch::on_verdict(bool prefixes_pay) {
+  if (stop_.stop_requested()) return;
+  if (!prefixes_pay) return want_details();
+
+  net::log_debug("a peer encodes ", format_bytes(bytes_of_runs(prefixes_->covered())),
+                 " against the older version");
+  const auto job = [this] {
+    search_->skip(prefixes_->covered());
+    for (std::uint32_t source = 0; source < old_->sources().size(); ++source)
+      old_->skip(source, prefixes_->used_of(source));
+  };
+  work_(job, [this] {
+    if (!stop_.stop_requested()) want_details();
+  });
 }
 
 // Of the groups that are not. Meanwhile what the older contents have beside those that are is cut
@@ -167,7 +205,7 @@ void OldSearch::on_details() {
   work_(
       [this, plan] {
         for (const auto& [first, segments] : details_) search_->add_detail(first, segments);
-        if (unsampled_.empty() || !search_->details_pay_off(net::compressed_size))
+        if (unsampled_.empty() || !search_->details_pay_off(size_on_wire))
           *plan = search_->plan(manifest_->layout(), planned_.fragments);
       },
       [this, plan] {
@@ -179,7 +217,11 @@ void OldSearch::on_details() {
 }
 
 void OldSearch::finish_without_search() {
-  finish(std::make_shared<ReusePlan>(manifest_->layout(), old_, planned_.fragments));
+  work_([this, stop = stop_.get_token()] { plan_prefixes(planned_.fragments, stop); },
+        [this] {
+          if (!stop_.stop_requested())
+            finish(std::make_shared<ReusePlan>(manifest_->layout(), old_, planned_.fragments));
+        });
 }
 
 void OldSearch::finish(std::shared_ptr<const ReusePlan> plan) {
@@ -189,14 +231,14 @@ void OldSearch::finish(std::shared_ptr<const ReusePlan> plan) {
     net::log_info("reusing ", format_bytes(reused), " of ",
                   format_bytes(layout.total_bytes - bytes_of_chunks(layout, settled_)),
                   " from the older version");
-  if (plan->known_bytes() == 0) return done_({nullptr, planned_.composed});
+  if (plan->known_bytes() == 0) return done_({nullptr, planned_.composed, prefixes_});
 
   const auto job = [this, plan, stop = stop_.get_token()] {
     return plan->compose(*manifest_, settled_, *writer_, {.stop = stop});
   };
   net::run_job_by(work_, job, [this, plan](Result<Bitfield> composed) {
     if (stop_.stop_requested()) return;
-    composed ? done_({plan, *composed |= planned_.composed}) : failed_(composed.error());
+    composed ? done_({plan, *composed |= planned_.composed, prefixes_}) : failed_(composed.error());
   });
 }
 

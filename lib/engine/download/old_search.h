@@ -2,7 +2,8 @@
 //
 //   1. add() the older versions.
 //   2. run() once the store is open. It confirms chunks by the files' paths, and then searches for
-//      the rest by the peers' outline of the missing ranges.
+//      the rest by the peers' outline of the missing ranges. What is still missing gets prefixes,
+//      and is searched segment by segment unless a peer finds that they pay.
 //   3. stop(), and close() when no job runs any more.
 #pragma once
 
@@ -30,6 +31,7 @@ class OldSearch {
   struct Found {
     std::shared_ptr<const ReusePlan> plan;  // null if no other chunk is known in part
     Bitfield composed;                      // chunks that were put together, verified and written
+    std::shared_ptr<const PrefixPlan> prefixes = nullptr;  // null if no chunk has one
   };
 
   // What comes of older contents that cannot be read: `failed` is told, or what can be is searched.
@@ -54,6 +56,9 @@ class OldSearch {
   void index();
   void on_outline(std::optional<Outline> outline);
   void search();
+  // Blocks.
+  void plan_prefixes(std::span<const ReusePlan::Known> known, const std::stop_token& stop);
+  void on_verdict(bool prefixes_pay);
   void want_details();
   void on_details();
   void finish(std::shared_ptr<const ReusePlan> plan);
@@ -73,6 +78,8 @@ class OldSearch {
   Bitfield settled_;
 
   std::shared_ptr<OldContents> old_;
+  std::shared_ptr<OlderFiles> older_files_;
+  std::shared_ptr<const PrefixPlan> prefixes_;
   PlannedReuse planned_;
   bool indexed_ = false;        // by groups, or never will be
   bool outline_known_ = false;  // it came, or never will

@@ -36,6 +36,7 @@ FetchProgress ProgressMeter::progress(const node::SwarmSession& session, Time no
   progress.bytes_reused += progress.bytes_zero + progress.bytes_older;
   progress.bytes_repeated = session.repeated_bytes();
   progress.bytes_fetched = session.received_bytes();
+  progress.bytes_wire = session.wire_bytes();
   if (session.running())
     progress.bytes_verified = bytes_of_chunks(layout_, session.swarm().have()) - unwanted_bytes_;
   if (session.running()) progress.bytes_in_flight = session.swarm().bytes_in_flight();

@@ -8,6 +8,8 @@
 namespace p2p::net {
 namespace {
 
+constexpr std::size_t kMaxPrefixedFrames = kMaxChunkBytes / kPartBytes;  // of one chunk
+
 Error violation(std::string_view what, ChunkIndex chunk) {
   return Error{ErrorCode::kMalformed, absl::StrCat(std::string(what), " (chunk ", chunk, ")")};
 }
@@ -59,6 +61,7 @@ void ChunkInbox::end(ChunkIndex chunk) {
   if (current_ == chunk) {
     current_.reset();
     received_ = next_offset_ = 0;
+    prefixed_ = {};
     buffer_.reset();
   }
   if (!expects_data()) buffer_.reset();
@@ -78,9 +81,59 @@ ChunkInbox::Place ChunkInbox::place_for(std::size_t payload_bytes, const Layout&
 
 Result<ChunkInbox::Progress> ChunkInbox::on_data(ChunkIndex chunk, std::uint32_t offset,
                                                  ByteView bytes, const Layout& layout) {
+  return take(chunk, {offset, static_cast<std::uint32_t>(bytes.size())}, bytes.data(), layout);
+}
+
+Result<ChunkInbox::Progress> ChunkInbox::on_decompressed(ChunkIndex chunk, std::uint32_t offset,
+                                                         ByteView bytes, const Layout& layout) {
+  return take_all(chunk, ranges_from(chunk, {offset, static_cast<std::uint32_t>(bytes.size())}),
+                  bytes.data(), layout);
+}
+
+Result<ChunkInbox::Progress> ChunkInbox::on_prefixed(ChunkIndex chunk, std::uint32_t offset,
+                                                     PrefixedFrame frame, const Layout& layout) {
+  if (current_ == chunk && prefixed_.size() == kMaxPrefixedFrames)
+    return violation("sent too many frames with a prefix", chunk);
+
+  frame.ranges = ranges_from(chunk, {offset, frame.plain_bytes});
+  P2P_ASSIGN(Progress progress, take_all(chunk, frame.ranges, nullptr, layout));
+  if (!progress.dropped)
+    (progress.whole ? progress.prefixed : prefixed_).push_back(std::move(frame));
+  return progress;
+}
+
+std::vector<ByteRange> ChunkInbox::ranges_from(ChunkIndex chunk, ByteRange plain) const {
+  std::vector<ByteRange> found;
+  const std::vector<ByteRange>* const ranges = told_.of(chunk);
+  for (std::size_t i = 1; ranges && i < ranges->size(); ++i) {
+    const std::uint32_t end = (*ranges)[i - 1].offset + (*ranges)[i - 1].bytes;
+    if (end <= plain.offset) continue;
+    if (plain.bytes <= end - plain.offset) break;
+    found.push_back({plain.offset, end - plain.offset});
+    plain = {(*ranges)[i].offset, plain.bytes - found.back().bytes};
+  }
+  found.push_back(plain);
+  return found;
+}
+
+Result<ChunkInbox::Progress> ChunkInbox::take_all(ChunkIndex chunk,
+                                                  const std::vector<ByteRange>& ranges,
+                                                  const std::uint8_t* bytes, const Layout& layout) {
+  Progress progress{};
+  std::uint32_t taken = 0;
+  for (const ByteRange& range : ranges) {
+    P2P_SET(progress, take(chunk, range, bytes == nullptr ? nullptr : bytes + taken, layout));
+    taken += range.bytes;
+  }
+  progress.bytes = taken;
+  return progress;
+}
+
+Result<ChunkInbox::Progress> ChunkInbox::take(ChunkIndex chunk, ByteRange range,
+                                              const std::uint8_t* bytes, const Layout& layout) {
   if (chunk >= layout.chunk_count()) return violation("sent a chunk that does not exist", chunk);
   const std::uint32_t length = layout.length_of(chunk);
-  if (offset > length || bytes.size() > length - offset)
+  if (range.offset > length || range.bytes > length - range.offset)
     return violation("sent data past the end of a chunk", chunk);
   const bool dropped = dropped_.contains(chunk);
   if (!dropped && !expected_.contains(chunk))
@@ -90,37 +143,22 @@ Result<ChunkInbox::Progress> ChunkInbox::on_data(ChunkIndex chunk, std::uint32_t
     current_ = chunk;
   }
   const ByteRange next = next_of(chunk, length);
-  if (offset != next.offset) return violation("sent data out of order", chunk);
-  if (bytes.size() > next.bytes) return violation("sent a range that was not requested", chunk);
-  Progress progress{chunk, static_cast<std::uint32_t>(bytes.size()), dropped, nullptr};
+  if (range.offset != next.offset) return violation("sent data out of order", chunk);
+  if (range.bytes > next.bytes) return violation("sent a range that was not requested", chunk);
+
+  Progress progress{chunk, range.bytes, dropped, nullptr};
   received_ += progress.bytes;
   const ByteRange then = next_of(chunk, length);
   next_offset_ = then.offset;
   const bool last = then.bytes == 0;
   progress.partial = told_.of(chunk) != nullptr;
   if (!dropped) {
-    std::uint8_t* const place = payload(layout) + offset;
-    if (place != bytes.data()) std::memmove(place, bytes.data(), bytes.size());
+    std::uint8_t* const place = payload(layout) + range.offset;
+    if (bytes != nullptr && place != bytes) std::memmove(place, bytes, range.bytes);
     if (last) progress.whole = std::move(buffer_);
+    if (last) progress.prefixed = std::move(prefixed_);
   }
   if (last) end(chunk);
-  return progress;
-}
-
-Result<ChunkInbox::Progress> ChunkInbox::on_decompressed(ChunkIndex chunk, std::uint32_t offset,
-                                                         ByteView bytes, const Layout& layout) {
-  ByteView rest = bytes;
-  const std::vector<ByteRange>* const ranges = told_.of(chunk);
-  for (std::size_t i = 1; ranges && i < ranges->size(); ++i) {
-    const std::uint32_t end = (*ranges)[i - 1].offset + (*ranges)[i - 1].bytes;
-    if (end <= offset) continue;
-    if (rest.size() <= end - offset) break;
-    if (auto taken = on_data(chunk, offset, rest.first(end - offset), layout); !taken) return taken;
-    rest = rest.subspan(end - offset);
-    offset = (*ranges)[i].offset;
-  }
-  P2P_ASSIGN(Progress progress, on_data(chunk, offset, rest, layout));
-  progress.bytes = static_cast<std::uint32_t>(bytes.size());
   return progress;
 }
 

@@ -9,11 +9,13 @@
 #include <cstdint>
 #include <optional>
 #include <set>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/result.h"
 #include "content/layout.h"
 #include "net/connection/chunk_buffer.h"
+#include "net/connection/compression.h"
 #include "net/connection/told_ranges.h"
 
 namespace p2p::net {
@@ -41,6 +43,7 @@ class ChunkInbox {
 
   // May a data frame come at all?
   bool expects_data() const { return !expected_.empty() || !dropped_.empty(); }
+  std::size_t open_requests() const { return expected_.size() + dropped_.size() + any_credits_; }
   struct Place {
     BufferRef buffer;  // holds the memory, whatever becomes of the chunk meanwhile
     std::uint8_t* payload = nullptr;
@@ -59,6 +62,8 @@ class ChunkInbox {
     BufferRef whole;
     // Only its missing ranges came; the rest of `whole` is to be filled in.
     bool partial = false;
+    // With `whole`: the frames that are yet to be decoded into it.
+    std::vector<PrefixedFrame> prefixed = {};
   };
   // A data frame's payload, a byte or more. If it stands where it belongs it stays there. With the
   // first frame of a chunk an unfinished one is given up: no more of it may come. An error means
@@ -68,8 +73,19 @@ class ChunkInbox {
   // The same for a decompressed payload, which may continue in the following missing ranges.
   Result<Progress> on_decompressed(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
                                    const Layout& layout);
+  // The same for a frame that needs its prefix, which only a writer's thread may read.
+  Result<Progress> on_prefixed(ChunkIndex chunk, std::uint32_t offset, PrefixedFrame frame,
+                               const Layout& layout);
 
  private:
+  // `bytes` is null for a range that is filled later.
+  Result<Progress> take(ChunkIndex chunk, ByteRange range, const std::uint8_t* bytes,
+                        const Layout& layout);
+  // The same for several ranges of one frame.
+  Result<Progress> take_all(ChunkIndex chunk, const std::vector<ByteRange>& ranges,
+                            const std::uint8_t* bytes, const Layout& layout);
+  // Divides the plain bytes of a compressed frame among the missing ranges.
+  std::vector<ByteRange> ranges_from(ChunkIndex chunk, ByteRange plain) const;
   // Nothing more of the chunk comes.
   void end(ChunkIndex chunk);
   // The one that there is, or a new one.
@@ -84,10 +100,11 @@ class ChunkInbox {
   std::set<ChunkIndex> expected_;
   std::set<ChunkIndex> dropped_;  // ends with the last of its data, or a Reject
   std::uint32_t any_credits_ = 0;
-  std::optional<ChunkIndex> current_;  // one of either, begun and not finished
-  std::uint32_t received_ = 0;         // bytes of it; 0 where there is none
-  std::uint32_t next_offset_ = 0;      // where the next belongs; 0 where there is none
-  BufferRef buffer_;                   // for it, or for the next
+  std::optional<ChunkIndex> current_;    // one of either, begun and not finished
+  std::uint32_t received_ = 0;           // bytes of it; 0 where there is none
+  std::uint32_t next_offset_ = 0;        // where the next belongs; 0 where there is none
+  std::vector<PrefixedFrame> prefixed_;  // of it
+  BufferRef buffer_;                     // for it, or for the next
 };
 
 }  // namespace p2p::net

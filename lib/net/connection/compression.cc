@@ -2,7 +2,9 @@
 
 #include <zstd.h>
 
+#include <algorithm>
 #include <array>
+#include <bit>
 #include <memory>
 
 #include "content/zeros.h"
@@ -10,9 +12,10 @@
 namespace p2p::net {
 namespace {
 
-// Sixteen hosts that share two cores got sources after 10.9 s with level 1, and after 12.2 s with
-// level 3, which makes them smaller by a sixth.
-constexpr int kLevel = 1;
+// zstd's level for each Effort after the first.
+constexpr std::array kLevels = {-2, 1, 4, 6};
+// A part's window extends this far beyond its place in a long prefix.
+constexpr std::uint64_t kWindowMarginBytes = kPartBytes;
 constexpr std::array<std::uint8_t, 4> kZstdMagic = {0x28, 0xb5, 0x2f, 0xfd};
 // A run of zeros is found if it covers an aligned step. Dense data costs one load for each step.
 constexpr std::uint32_t kZeroStepBytes = 1024;
@@ -31,6 +34,15 @@ bool is_one_standard_frame(ByteView compressed) {
   return compressed.size() > kZstdMagic.size() &&
          std::ranges::equal(compressed.first(kZstdMagic.size()), kZstdMagic) &&
          ZSTD_findFrameCompressedSize(compressed.data(), compressed.size()) == compressed.size();
+}
+
+Result<std::size_t> plain_size_of(ByteView compressed, std::size_t most) {
+  // The values for an error and for a missing size are above any limit.
+  const std::uint64_t size = is_one_standard_frame(compressed)
+                                 ? ZSTD_getFrameContentSize(compressed.data(), compressed.size())
+                                 : 0;
+  if (size == 0 || size > most) return malformed_error("sent a zstd frame without a valid size");
+  return size;
 }
 
 std::vector<ByteRange> find_zero_runs(ByteView part) {
@@ -79,58 +91,151 @@ std::size_t write_sparse_frame(ByteView part, std::span<const ByteRange> zeros, 
   return static_cast<std::size_t>(out - frame.begin());
 }
 
-// Returns 0 unless the part shrinks by an eighth.
-std::size_t write_compressed_frame(ByteView part, Bytes& frame) {
+// Returns 0 unless the frame fits into `to`.
+std::size_t write_zstd_frame(ByteView plain, MutableBytes to, Effort effort, ByteView prefix = {}) {
   thread_local const std::unique_ptr<ZSTD_CCtx, Free> context(ZSTD_createCCtx());
   if (!context) return 0;
-  const std::size_t bytes = ZSTD_compressCCtx(
-      context.get(), frame.data(), part.size() - part.size() / 8, part.data(), part.size(), kLevel);
+  ZSTD_CCtx_reset(context.get(), ZSTD_reset_session_and_parameters);
+  ZSTD_CCtx_setParameter(context.get(), ZSTD_c_compressionLevel,
+                         kLevels.at(static_cast<std::size_t>(effort) - 1));
+  if (!prefix.empty()) {
+    ZSTD_CCtx_setParameter(context.get(), ZSTD_c_windowLog,
+                           static_cast<int>(std::bit_width(prefix.size() + plain.size())));
+    ZSTD_CCtx_refPrefix(context.get(), prefix.data(), prefix.size());
+  }
+  const std::size_t bytes =
+      ZSTD_compress2(context.get(), to.data(), to.size(), plain.data(), plain.size());
   return ZSTD_isError(bytes) ? 0 : bytes;
 }
 
-CompressedPart compress_part(MutableBytes part, Effort effort) {
+// Data must shrink by a sixteenth to be worth its decompression.
+std::size_t most_compressed(std::size_t plain_bytes) { return plain_bytes - 1 - plain_bytes / 16; }
+
+std::size_t write_prefixed_frame(ByteView part, const PrefixUse& prefix, MutableBytes to) {
+  if (to.size() <= PrefixedFrame::kHeaderBytes) return 0;
+  const auto scaled = [&](std::uint64_t offset) {
+    return offset * prefix.bytes.size() / prefix.sent_bytes;
+  };
+  const std::uint64_t first =
+                          std::max(scaled(prefix.offset), kWindowMarginBytes) - kWindowMarginBytes,
+                      end = std::min(scaled(prefix.offset + part.size()) + kWindowMarginBytes,
+                                     prefix.bytes.size());
+
+  put_u64(to.data(), prefix.tag);
+  put_u32(&to[8], static_cast<std::uint32_t>(first));
+  put_u32(&to[12], static_cast<std::uint32_t>(end - first));
+  const std::size_t bytes =
+      write_zstd_frame(part, to.subspan(PrefixedFrame::kHeaderBytes), Effort::kNormal,
+                       prefix.bytes.subspan(first, end - first));
+  return bytes == 0 ? 0 : PrefixedFrame::kHeaderBytes + bytes;
+}
+
+// Holds one part, on the threads that compress or decode.
+Bytes& scratch_part() {
   thread_local Bytes scratch(kPartBytes);
+  return scratch;
+}
+
+CompressedPart compress_part(MutableBytes part, Effort effort,
+                             const std::optional<PrefixUse>& prefix) {
+  Bytes& scratch = scratch_part();
   const auto plain = static_cast<std::uint32_t>(part.size());
+  const MutableBytes room = MutableBytes(scratch).first(most_compressed(plain));
   const std::vector<ByteRange> zeros = find_zero_runs(part);
   const std::uint64_t zero_bytes = bytes_of_ranges(zeros);
+
   std::size_t compressed = 0;
-  if (effort == Effort::kFull && zero_bytes < plain)
-    compressed = write_compressed_frame(part, scratch);
+  if (zero_bytes < plain && prefix)
+    compressed = write_prefixed_frame(part, *prefix, room);
+  else if (zero_bytes < plain && effort != Effort::kZerosOnly)
+    compressed = write_zstd_frame(part, room, effort);
+  const bool has_prefix = prefix && compressed > 0;
   if (compressed == 0 && !zeros.empty() && zero_bytes >= plain / kZeroShare)
     compressed = write_sparse_frame(part, zeros, scratch);
+
   std::copy_n(scratch.begin(), compressed, part.begin());
-  return {plain, static_cast<std::uint32_t>(compressed)};
+  return {plain, static_cast<std::uint32_t>(compressed), has_prefix};
 }
 
 }  // namespace
 
-std::vector<CompressedPart> compress(MutableBytes block, Effort effort) {
+std::vector<CompressedPart> compress(MutableBytes block, Effort effort,
+                                     const std::optional<PrefixUse>& prefix) {
   std::vector<CompressedPart> parts;
+  std::optional<PrefixUse> next = prefix;
   for (std::size_t at = 0; at < block.size(); at += kPartBytes) {
     const std::size_t bytes = std::min<std::size_t>(block.size() - at, kPartBytes);
-    parts.push_back(compress_part(block.subspan(at, bytes), effort));
+    parts.push_back(compress_part(block.subspan(at, bytes), effort, next));
+    if (next) next->offset += kPartBytes;
   }
   if (std::ranges::none_of(parts, &CompressedPart::compressed_bytes)) parts.clear();
   return parts;
 }
 
-std::size_t compressed_size(Bytes data) {
-  std::size_t size = data.size();
-  for (const CompressedPart& part : compress(data))
-    if (part.compressed_bytes > 0) size -= part.plain_bytes - part.compressed_bytes;
-  return size;
+std::size_t payload_of(const std::vector<CompressedPart>& parts) {
+  std::size_t bytes = 0;
+  for (const CompressedPart& part : parts)
+    bytes += part.compressed_bytes > 0 ? part.compressed_bytes : part.plain_bytes;
+  return bytes;
 }
 
-Result<std::size_t> decompress(ByteView compressed, MutableBytes to) {
+std::size_t compressed_size(Bytes data, const std::optional<PrefixUse>& prefix) {
+  const std::vector<CompressedPart> parts = compress(data, Effort::kFast, prefix);
+  return parts.empty() ? data.size() : payload_of(parts);
+}
+
+bool append_compressed(ByteView plain, Bytes& out) {
+  const std::size_t start = out.size();
+  out.resize(start + most_compressed(plain.size()));
+  out.resize(start + write_zstd_frame(plain, MutableBytes(out).subspan(start), Effort::kFast));
+  return out.size() > start;
+}
+
+Result<Bytes> decompress_message(ByteView compressed, std::size_t most) {
+  P2P_ASSIGN(const std::size_t size, plain_size_of(compressed, most));
+  Bytes plain(size);
+  P2P_TRY(decompress(compressed, plain));
+  return plain;
+}
+
+Result<std::size_t> decompress(ByteView compressed, MutableBytes to, ByteView prefix) {
   if (!is_one_standard_frame(compressed))
     return malformed_error("sent compressed data that is not a single zstd frame");
   thread_local const std::unique_ptr<ZSTD_DCtx, Free> context(ZSTD_createDCtx());
-  const std::size_t bytes = context ? ZSTD_decompressDCtx(context.get(), to.data(), to.size(),
-                                                          compressed.data(), compressed.size())
-                                    : 0;
+  std::size_t bytes = 0;
+  // A frame that fails early leaves its prefix in the context.
+  if (context && !ZSTD_isError(ZSTD_DCtx_reset(context.get(), ZSTD_reset_session_and_parameters)) &&
+      (prefix.empty() ||
+       !ZSTD_isError(ZSTD_DCtx_refPrefix(context.get(), prefix.data(), prefix.size()))))
+    bytes = ZSTD_decompressDCtx(context.get(), to.data(), to.size(), compressed.data(),
+                                compressed.size());
   if (bytes == 0 || ZSTD_isError(bytes))
     return malformed_error("sent data that cannot be decompressed");
   return bytes;
+}
+
+Result<PrefixedFrame> PrefixedFrame::parse(ByteView payload) {
+  const ByteView compressed = payload.subspan(std::min(kHeaderBytes, payload.size()));
+  P2P_ASSIGN(const std::size_t plain_bytes, plain_size_of(compressed, kPartBytes));
+  if (payload.size() >= plain_bytes) return malformed_error("used a prefix that saves nothing");
+  return PrefixedFrame{get_u64(payload.data()),
+                       {get_u32(&payload[8]), get_u32(&payload[12])},
+                       static_cast<std::uint32_t>(plain_bytes),
+                       Bytes(compressed.begin(), compressed.end())};
+}
+
+bool PrefixedFrame::decode(ByteView prefix, MutableBytes chunk) const {
+  if (window.offset > prefix.size() || window.bytes > prefix.size() - window.offset) return false;
+  const MutableBytes plain = MutableBytes(scratch_part()).first(plain_bytes);
+  if (decompress(compressed, plain, prefix.subspan(window.offset, window.bytes)).value_or(0) !=
+      plain_bytes)
+    return false;
+
+  for (const std::uint8_t* from = plain.data(); const ByteRange& range : ranges) {
+    std::copy_n(from, range.bytes, &chunk[range.offset]);
+    from += range.bytes;
+  }
+  return true;
 }
 
 }  // namespace p2p::net

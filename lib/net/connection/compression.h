@@ -1,12 +1,10 @@
-// Packing: chunk bytes are made smaller by zstd on their way over a slow network, and runs of zeros
-// on any network. Hashes, the store and the journal know the plain bytes only.
+// Compression of chunks and messages by zstd while the link is the limit, and of runs of zeros on
+// any link. Hashes, the store and the journal know only the plain bytes.
 #pragma once
 
-#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
-#include <span>
 #include <utility>
 #include <vector>
 
@@ -15,80 +13,67 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "content/partial_chunk.h"
+#include "net/connection/effort.h"
 
 namespace p2p::net {
 
-// In the offset of a data frame: its payload is one zstd frame. No chunk is as long.
-inline constexpr std::uint32_t kCompressedBit = 0x80000000;
+// Flags in the offset of a data frame, which no chunk is long enough to need. With the first, the
+// payload is one zstd frame. With both, it is a PrefixedFrame.
+inline constexpr std::uint32_t kCompressedBit = 0x80000000, kPrefixBit = 0x40000000;
 // Plain bytes of one compressed frame.
 inline constexpr std::uint32_t kPartBytes = kMaxDataPayloadBytes;
 
 struct CompressedPart {
   std::uint32_t plain_bytes = 0;
   std::uint32_t compressed_bytes = 0;  // 0: left uncompressed
+  bool has_prefix = false;
 };
 
-// kZerosOnly leaves out long runs of zeros and copies the rest, which pays on the fastest link.
-enum class Effort { kZerosOnly, kFull };
+// A chunk's prefix (content/prefix.h), and a block's place in what is sent of that chunk. Each part
+// is encoded against the range at the same relative place in the prefix.
+struct PrefixUse {
+  ByteView bytes;
+  std::uint64_t tag = 0;
+  std::uint32_t offset = 0, sent_bytes = 0;
+};
 
 // Splits the block into parts, and overwrites the start of each part that shrinks enough with its
-// compressed form. Returns all parts in order, or none if the block is unchanged.
-std::vector<CompressedPart> compress(MutableBytes block, Effort effort = Effort::kFull);
+// compressed form. Returns all parts in order, or none if the block is unchanged. With a prefix,
+// the effort is always kNormal.
+std::vector<CompressedPart> compress(MutableBytes block, Effort effort = Effort::kFast,
+                                     const std::optional<PrefixUse>& prefix = std::nullopt);
+
+// The bytes that are sent for these parts.
+std::size_t payload_of(const std::vector<CompressedPart>& parts);
 
 // The payload bytes that a slow connection sends for this data.
-std::size_t compressed_size(Bytes data);
+std::size_t compressed_size(Bytes data, const std::optional<PrefixUse>& prefix = std::nullopt);
+
+// Appends one zstd frame. Returns false, and leaves `out` as it is, unless the bytes shrink enough.
+bool append_compressed(ByteView plain, Bytes& out);
+
+// An error unless the zstd frame declares a size from 1 to `most`.
+Result<Bytes> decompress_message(ByteView compressed, std::size_t most);
 
 // Returns how many bytes came out; an error where that is more than `to` has space for, or the
 // bytes are no zstd frame.
-Result<std::size_t> decompress(ByteView compressed, MutableBytes to);
+Result<std::size_t> decompress(ByteView compressed, MutableBytes to, ByteView prefix = {});
 
-// Which blocks of a connection are tried: what has not become smaller for a while is seldom tried
-// again. A network that is slow enough for compression leaves time for that.
-class CompressionChoice {
- public:
-  static constexpr unsigned kMisses = 4;
-  static constexpr unsigned kSeldom = 4;
+// The payload of a data frame with kPrefixBit: u64 tag, the window's u32 offset and u32 length, and
+// a zstd frame.
+struct PrefixedFrame {
+  static constexpr std::size_t kHeaderBytes = 16;
 
-  bool tries_next() { return misses_ < kMisses || ++passed_over_ % kSeldom == 0; }
-  void on_tried(bool became_smaller) { misses_ = became_smaller ? 0 : misses_ + 1; }
+  // The payload must be shorter than its plain bytes, which bounds the memory that it holds.
+  static Result<PrefixedFrame> parse(ByteView payload);
+  // Writes the plain bytes to `ranges` of the chunk. False if they do not come out.
+  bool decode(ByteView prefix, MutableBytes chunk) const;
 
- private:
-  unsigned misses_ = 0, passed_over_ = 0;
-};
-
-// LinkSpeed: whether the network holds a connection below about 16 MB/s, so that compression pays.
-//
-// It counts the time between data frames during which earlier data stayed unacknowledged. Unlike
-// SendPace, it therefore sees a slow link whose queue takes every write at once.
-class LinkSpeed {
- public:
-  // A link is fast if it carries kSampleBytes within kSampleTime.
-  static constexpr std::size_t kSampleBytes = std::size_t{1024} * 1024;
-  static constexpr Duration kSampleTime = std::chrono::milliseconds(64);
-  // Fewer unacknowledged bytes are probably messages that wait for a delayed ACK.
-  static constexpr std::size_t kMinBacklogBytes = 1024;
-
-  // Empty until the first sample ends.
-  std::optional<bool> is_slow() const { return slow_; }
-
-  // Call before writing a data frame. Returns whether a sample ended.
-  bool on_frame(std::size_t bytes, std::size_t unacknowledged, Duration round_trip, Time now) {
-    const std::optional<Time> last = std::exchange(last_, now);
-    const Duration gap = now - last.value_or(now);
-    // Without a backlog, the last frame took about a round trip, and the link was idle after it.
-    waited_ += unacknowledged >= kMinBacklogBytes ? gap : std::min(gap, round_trip);
-    bytes_ += bytes;
-    if (waited_ < kSampleTime && bytes_ < kSampleBytes) return false;
-    slow_ = std::exchange(waited_, {}) >= kSampleTime;
-    bytes_ = 0;
-    return true;
-  }
-
- private:
-  std::optional<bool> slow_;
-  std::optional<Time> last_;
-  Duration waited_{};
-  std::size_t bytes_ = 0;
+  std::uint64_t tag = 0;
+  ByteRange window;  // of the prefix
+  std::uint32_t plain_bytes = 0;
+  Bytes compressed;
+  std::vector<ByteRange> ranges = {};  // set by the inbox
 };
 
 // ReceiverLoad: whether a worker thread is too busy to read what the network delivers. To a sender

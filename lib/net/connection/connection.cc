@@ -107,8 +107,9 @@ std::size_t Connection::shake_hands(ByteView data) {
     return 0;
   }
   session_.emplace(std::move(session));
+  prefix_key_ = PrefixKey(session_->parallel_connections, outbound_);
   tell(Opened{session_->remote, remote_, session_->psk, outbound_, session_->cipher,
-              session_->abilities});
+              session_->abilities, prefix_key_, wire_bytes_});
   expect_parallel();
   return *used;
 }

@@ -17,6 +17,7 @@
 #include "net/connection/outbox.h"
 #include "net/connection/parallel_connections.h"
 #include "net/connection/path_watch.h"
+#include "net/connection/prefix_offers.h"
 #include "net/connection/send_pace.h"
 #include "net/transport/bandwidth.h"
 #include "net/transport/events.h"
@@ -41,7 +42,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   void send_manifest_part(std::uint32_t offset);
   void send_outline_part(std::uint32_t offset, const Bytes& encoded);
   void drop_chunk(ChunkIndex chunk) { inbox_.drop(chunk); }
-  void send_chunk(ChunkIndex chunk);
+  void send_chunk(ChunkIndex chunk, const std::shared_ptr<const OlderFiles>& older);
   void stop_sending(ChunkIndex chunk);
   void consumed(std::size_t weight);
   // A TCP connection that says by its hello that it belongs to this one.
@@ -107,15 +108,20 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   Status on_frame(FrameKind kind, MutableBytes frame);
   Status on_message_frame(ByteView body);
   Status on_data_frame(ByteView body);
+  Result<ChunkInbox::Progress> take_payload(ChunkIndex chunk, std::uint32_t offset,
+                                            ByteView payload);
   // Lets the inbox see the messages that announce or end data.
-  Status note_incoming(const WireMessage& message);
+  Status note_incoming(WireMessage& message);
   Status note_proof(const peer::Proof& proof);
   void note_outgoing(const WireMessage& message);
+  void offer_prefixes(ChunkIndex requested);
+  void on_prefix_misfit();
   void break_off(const Error& why);
-  void store(ChunkIndex chunk, BufferRef whole, bool partial);
+  void store(ChunkInbox::Progress received);
 
   // Writing.
   void write(ByteView plain);  // of the handshake; messages and chunks go through the outbox
+  void queue(const WireMessage& message);
   bool within_budget();
   void read_ahead();
   // A block that was read for the outbox; `packed` is empty where it is sent as it is.
@@ -128,6 +134,8 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   // Takes what is to go next out of the outbox, and counts it against the limits.
   Outbox::Filled fill(Bytes& messages, std::size_t payload_bytes);
   void write_next(std::size_t payload_bytes);
+  // Measures the link. `was_held`: the data has waited for it since the last frame.
+  void note_data_frame(std::size_t bytes, bool was_held, Time now);
   void on_written(int status);
   // Emits ChunkSent for the chunks that have nearly left the kernel, and watches for the others.
   void report_sent();
@@ -156,6 +164,9 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   const Time created_at_;
   std::optional<Handshake> handshake_;
   std::optional<Session> session_;
+  PrefixKey prefix_key_;
+  const std::shared_ptr<std::atomic<std::uint64_t>> wire_bytes_ =
+      std::make_shared<std::atomic<std::uint64_t>>();
   MessageReader messages_;
   std::shared_ptr<const ContentIo> io_;
   std::shared_ptr<Bandwidth> bandwidth_;  // of the process, or of its content
@@ -182,6 +193,8 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   Time held_since_{};
   Duration held_for_{0};  // in all, since the frame is watched
   ChunkInbox inbox_;
+  SentOffers sent_offers_;
+  ReceivedOffers received_offers_;
   ToldRanges lacks_;                   // the other side, by its word
   std::vector<peer::Proof> proofs_;    // of chunks whose data have not come, the latest last
   std::optional<ChunkData> progress_;  // not told yet
@@ -190,13 +203,15 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
 
   Outbox outbox_;
   SendPace pace_;
-  LinkSpeed link_;
+  LinkRate link_;
+  std::optional<Time> last_data_frame_;
   CompressionChoice pack_choice_;
   ReceiverLoad load_;
   Overloaded peer_load_;
   PathWatch path_;
   Throttle up_;
-  bool held_up_ = false;  // by it: a wake-up is to come
+  bool held_up_ = false;      // by it: a wake-up is to come
+  bool was_held_up_ = false;  // since the last data frame
   bool pumps_soon_ = false;
   bool writing_ = false;   // one write at a time: what waits can still be overtaken
   Bytes out_;              // the messages being written

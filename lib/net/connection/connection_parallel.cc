@@ -102,6 +102,7 @@ void Connection::write_fragment(std::size_t payload_bytes) {
   Bytes messages;
   const Outbox::Filled data =
       fill(messages, std::min(payload_bytes, ParallelConnections::kPayloadBytes));
+  if (!data.frame.empty()) note_data_frame(data.frame.size(), true, Loop::now());
   parallel_->send(messages, data.frame);
   if (!closed_ && data.ends) tell(ChunkSent{*data.ends});
 }

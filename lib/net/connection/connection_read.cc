@@ -27,6 +27,14 @@ bool fill_in(const ContentIo& io, ChunkIndex chunk, MutableBytes bytes,
   return true;
 }
 
+bool decode_prefixed(const ContentIo& io, ChunkIndex chunk, MutableBytes bytes,
+                     const std::vector<PrefixedFrame>& frames) {
+  const std::optional<Bytes> prefix = io.prefixes->load(chunk);
+  return prefix && std::ranges::all_of(frames, [&](const PrefixedFrame& frame) {
+           return frame.decode(*prefix, bytes);
+         });
+}
+
 // Is it the chunk that it should be?
 bool is_right(const ContentIo& io, ChunkIndex chunk, ByteView bytes,
               const std::optional<ChunkProof>& proof) {
@@ -255,10 +263,17 @@ void Connection::break_off(const Error& why) { close(why.prefixed(remote_.to_str
 Status Connection::on_frame(FrameKind kind, MutableBytes frame) {
   P2P_ASSIGN(const ByteView body, session_->opener.open(frame));
   ++frames_;
+  wire_bytes_->fetch_add(frame.size(), std::memory_order_relaxed);
   return kind == FrameKind::kData ? on_data_frame(body) : on_message_frame(body);
 }
 
 Status Connection::on_message_frame(ByteView body) {
+  Bytes plain;
+  if (!body.empty() && body[0] == kCompressedMessage) {
+    P2P_SET(plain, decompress_message(body.subspan(1), budget_->message_bytes));
+    body = plain;
+  }
+
   auto message = messages_.read(body);
   if (!message) return message.error().prefixed("sent a malformed message: ");
   if (!*message) return {};  // only a later version knows it
@@ -272,8 +287,8 @@ Status Connection::on_message_frame(ByteView body) {
   return {};
 }
 
-Status Connection::note_incoming(const WireMessage& message) {
-  const auto* swarm = std::get_if<peer::Message>(&message);
+Status Connection::note_incoming(WireMessage& message) {
+  auto* const swarm = std::get_if<peer::Message>(&message);
   if (!swarm) return {};
   if (std::holds_alternative<peer::Join>(*swarm)) budget_ = &kSwarmBudget;
   if (const auto* reject = std::get_if<peer::Reject>(swarm)) {
@@ -286,6 +301,10 @@ Status Connection::note_incoming(const WireMessage& message) {
     return inbox_.on_give(give->chunk, io_->layout);
   } else if (const auto* proof = std::get_if<peer::Proof>(swarm)) {
     return note_proof(*proof);
+  } else if (auto* const prefixes = std::get_if<peer::Prefixes>(swarm)) {
+    if (!io_) return malformed_error("offered prefixes before joining a swarm");
+    // The control thread needs to know only that there are offers.
+    return received_offers_.on_prefixes(std::exchange(*prefixes, {}));
   }
   return {};
 }
@@ -301,26 +320,55 @@ Status Connection::note_proof(const peer::Proof& proof) {
 void Connection::note_outgoing(const WireMessage& message) {
   const auto* swarm = std::get_if<peer::Message>(&message);
   if (!swarm) return;
-  if (const auto* request = std::get_if<peer::Request>(swarm))
+  if (const auto* request = std::get_if<peer::Request>(swarm)) {
+    offer_prefixes(request->chunk);
     request->chunk == peer::kAnyChunk ? inbox_.on_requested_any()
                                       : inbox_.on_requested(request->chunk);
-  else if (const auto* partial = std::get_if<peer::Partial>(swarm))
+  } else if (const auto* partial = std::get_if<peer::Partial>(swarm)) {
     inbox_.on_partial(*partial, io_->layout);
+  }
+}
+
+void Connection::offer_prefixes(ChunkIndex requested) {
+  if (!io_ || !io_->prefixes || !session_->abilities.has(Ability::kPrefixes)) return;
+  for (peer::Prefixes& offers : sent_offers_.before_request(requested, *io_->prefixes, prefix_key_))
+    queue(peer::Message(std::move(offers)));
+}
+
+void Connection::on_prefix_misfit() {
+  if (sent_offers_.on_misfit(inbox_.open_requests())) send(peer::Message(peer::Prefixes{}));
+}
+
+// The payload may lie in the chunk's buffer, so it is unpacked before the inbox writes there.
+Result<ChunkInbox::Progress> Connection::take_payload(ChunkIndex chunk, std::uint32_t offset,
+                                                      ByteView payload) {
+  const auto restore_head = [this] {
+    if (placed_)
+      std::memcpy(placed_->start, placed_->under_head.data(), placed_->under_head.size());
+  };
+  if ((offset & kCompressedBit) == 0) {
+    restore_head();
+    return inbox_.on_data(chunk, offset, payload, io_->layout);
+  }
+
+  offset &= ~kCompressedBit;
+  if ((offset & kPrefixBit) == 0) {
+    P2P_ASSIGN(const std::size_t bytes, decompress(payload, lane_.unpack_buffer()));
+    restore_head();
+    return inbox_.on_decompressed(chunk, offset, lane_.unpack_buffer().first(bytes), io_->layout);
+  }
+
+  P2P_ASSIGN(PrefixedFrame frame, PrefixedFrame::parse(payload));
+  P2P_TRY(sent_offers_.check_frame(chunk, frame.tag, io_->prefixes.get(), prefix_key_));
+  restore_head();
+  return inbox_.on_prefixed(chunk, offset & ~kPrefixBit, std::move(frame), io_->layout);
 }
 
 Status Connection::on_data_frame(ByteView body) {
   const ChunkIndex chunk = get_u32(body.data());
-  std::uint32_t offset = get_u32(body.data() + 4);
-  ByteView payload = body.subspan(kDataHeaderBytes);
+  const std::uint32_t offset = get_u32(body.data() + 4);
   const bool packed = (offset & kCompressedBit) != 0;
-  if (packed) {
-    P2P_ASSIGN(const std::size_t bytes, decompress(payload, lane_.unpack_buffer()));
-    offset &= ~kCompressedBit;
-    payload = lane_.unpack_buffer().first(bytes);
-  }
-  if (placed_) std::memcpy(placed_->start, placed_->under_head.data(), placed_->under_head.size());
-  auto received = packed ? inbox_.on_decompressed(chunk, offset, payload, io_->layout)
-                         : inbox_.on_data(chunk, offset, payload, io_->layout);
+  auto received = take_payload(chunk, offset, body.subspan(kDataHeaderBytes));
   placed_.reset();
   if (!received) return received.error();
   // Told once for as many frames as came together: a frame may be a single byte.
@@ -328,49 +376,63 @@ Status Connection::on_data_frame(ByteView body) {
   if (progress_ && (progress_->chunk != chunk || progress_->fate != fate)) tell_progress();
   if (!progress_) progress_ = ChunkData{chunk, 0, fate};
   progress_->bytes += received->bytes;
-  if (received->whole) store(chunk, std::move(received->whole), received->partial);
+  if (received->whole) store(*std::move(received));
   if ((packed || load_.is_overloaded()) &&
       load_.update(std::chrono::nanoseconds(uv_metrics_idle_time(lane_.loop().raw())), Loop::now()))
     send(ParallelMessage(Overloaded{load_.is_overloaded()}));
   return {};
 }
 
-void Connection::store(ChunkIndex chunk, BufferRef whole, bool partial) {
+void Connection::store(ChunkInbox::Progress received) {
   progress_->fate = ChunkData::Fate::kWhole;
   tell_progress();
   // The verdict weighs nothing: there are no more of these than chunks that were asked for.
   // The job owns all that it uses: a disk that hangs may keep it longer than the lane lives.
   struct Writing {
     std::shared_ptr<const ContentIo> io;
-    BufferRef whole;
+    ChunkInbox::Progress received;
     std::shared_ptr<bool> held;
+    bool may_decode = true;
     std::optional<ChunkProof> proof = std::nullopt;
     std::optional<decltype(Event::what)> verdict = std::nullopt;
+
+    decltype(Event::what) run() const {
+      const ChunkIndex chunk = received.chunk;
+      const MutableBytes bytes(received.whole->payload(), io->layout.length_of(chunk));
+      const bool has_prefix = !received.prefixed.empty();
+      std::uint32_t known_bytes = 0;
+      const bool is_assembled =
+          (!has_prefix || (may_decode && decode_prefixed(*io, chunk, bytes, received.prefixed))) &&
+          (!received.partial || fill_in(*io, chunk, bytes, known_bytes));
+      if (!is_assembled || !is_right(*io, chunk, bytes, proof)) {
+        if (received.partial || has_prefix) return ChunkMisfit{chunk};
+        return ChunkCorrupt{chunk};
+      }
+
+      if (Status written = io->writer->write_chunk(chunk, bytes); !written)
+        return ChunkUnstored{chunk, std::move(written).error()};
+      if (io->prefixes) io->prefixes->set_stored(chunk);
+      return ChunkVerified{chunk, known_bytes};
+    }
   };
-  const auto writing = std::make_shared<Writing>(Writing{io_, std::move(whole), verdicts_});
+
+  const ChunkIndex chunk = received.chunk;
+  const bool has_prefix = !received.prefixed.empty();
+  const auto writing = std::make_shared<Writing>(Writing{io_, std::move(received), verdicts_});
+  if (has_prefix) writing->may_decode = sent_offers_.on_chunk(chunk);
   const auto proof = std::ranges::find(proofs_, chunk, &peer::Proof::chunk);
   if (proof != proofs_.end()) {
     writing->proof = proof->proof;
     proofs_.erase(proof);
   }
+
   lane_.writer_of(*io_).post(
-      [writing, chunk, partial] {
-        const ContentIo& io = *writing->io;
-        const MutableBytes bytes(writing->whole->payload(), io.layout.length_of(chunk));
-        std::uint32_t known_bytes = 0;
-        const bool filled = !partial || fill_in(io, chunk, bytes, known_bytes);
-        if (!filled || !is_right(io, chunk, bytes, writing->proof)) {
-          if (partial)
-            writing->verdict = ChunkMisfit{chunk};
-          else
-            writing->verdict = ChunkCorrupt{chunk};
-        } else if (Status written = io.writer->write_chunk(chunk, bytes); !written) {
-          writing->verdict = ChunkUnstored{chunk, std::move(written).error()};
-        } else {
-          writing->verdict = ChunkVerified{chunk, known_bytes};
-        }
-      },
-      [writing, &lane = lane_, id = id_] {
+      [writing] { writing->verdict = writing->run(); },
+      [writing, has_prefix, &lane = lane_, id = id_, weak = weak_from_this()] {
+        if (has_prefix && std::holds_alternative<ChunkMisfit>(*writing->verdict))
+          lane.loop().post([weak] {
+            if (const auto connection = weak.lock()) connection->on_prefix_misfit();
+          });
         lane.emit(Event{id, *std::move(writing->verdict)});
       });
 }

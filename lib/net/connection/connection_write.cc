@@ -16,10 +16,8 @@ constexpr std::size_t kGatheredBytes = 16 * 1024;
 // of many chunks.
 constexpr std::size_t kUrgentBytes = 4 * 1024;
 constexpr std::size_t kDataOverheadBytes = kFrameOverheadBytes + kDataHeaderBytes;
-
-// The latest LinkSpeed sample on this lane's thread, for connections that have none yet. At first
-// links count as slow: needless compression costs milliseconds, and missing it can cost seconds.
-thread_local bool last_link_was_slow = true;
+// Fewer unacknowledged bytes are probably messages that wait for a delayed ACK.
+constexpr std::size_t kMinBacklogBytes = 1024;
 
 // A blob's manifest was encoded before its download. It ends with the chunk hashes, by which the
 // holder of a replica finds the files that it has already.
@@ -40,7 +38,7 @@ void fill_in_hashes(peer::ManifestPart& part, const ContentIo& io) {
 void Connection::send(const WireMessage& message) {
   if (closed_ || finishing_ || !session_) return;
   note_outgoing(message);
-  outbox_.push_message(message);
+  queue(message);
   // Only what the socket does not take is held against the budget.
   if (outbox_.message_bytes() >= kGatheredBytes) pump();
   if (closed_ || !within_budget() || std::exchange(pumps_soon_, true)) return;
@@ -50,6 +48,14 @@ void Connection::send(const WireMessage& message) {
     connection->pumps_soon_ = false;
     connection->pump();
   });
+}
+
+// A message of another family may hold both a secret and a stranger's text, so its compressed size
+// could reveal the secret.
+void Connection::queue(const WireMessage& message) {
+  outbox_.push_message(message, family_of(message) == Family::kSwarm &&
+                                    session_->abilities.has(Ability::kPrefixes) &&
+                                    lane_.effort().effort_for(link_) != Effort::kZerosOnly);
 }
 
 void Connection::send_manifest_part(std::uint32_t offset) {
@@ -63,13 +69,19 @@ void Connection::send_outline_part(std::uint32_t offset, const Bytes& encoded) {
   send(peer::Message(part_of<peer::OutlinePart>(encoded, offset, peer::kMaxOutlinePartBytes)));
 }
 
-void Connection::send_chunk(ChunkIndex chunk) {
+void Connection::send_chunk(ChunkIndex chunk, const std::shared_ptr<const OlderFiles>& older) {
   if (closed_ || finishing_) return;
   if (io_ && io_->proofs)
     if (const auto proof = io_->proofs->proof_of(chunk))
       send(peer::Message(peer::Proof{chunk, *proof}));
   const std::vector<ByteRange>* const lacked = lacks_.of(chunk);
-  outbox_.push_chunk(chunk, lacked ? *lacked : std::vector<ByteRange>());
+  std::shared_ptr<SendingPrefix> prefix;
+  if (auto offer = received_offers_.take(chunk);
+      offer && older && lane_.effort().takes_prefix(link_))
+    prefix = std::make_shared<SendingPrefix>(
+        *std::move(offer), older, prefix_key_,
+        lacked ? bytes_of_ranges(*lacked) : io_->layout.length_of(chunk));
+  outbox_.push_chunk(chunk, lacked ? *lacked : std::vector<ByteRange>(), std::move(prefix));
   read_ahead();
 }
 
@@ -98,6 +110,8 @@ struct Connection::Reading {
   Effort effort;
   std::vector<CompressedPart> packed = {};
   Status read = {};
+  bool has_prefix = false;
+  Duration compress_time = {};
 
   void run() {
     std::uint8_t* to = buffer->payload();
@@ -106,7 +120,12 @@ struct Connection::Reading {
       if (!read) return;
       to += range.bytes;
     }
-    packed = compress(MutableBytes(buffer->payload(), block.bytes), effort);
+
+    const auto prefix = block.prefix ? block.prefix->for_block(block.offset) : std::nullopt;
+    has_prefix = prefix.has_value();
+    const Time began = Loop::now();
+    packed = compress(MutableBytes(buffer->payload(), block.bytes), effort, prefix);
+    compress_time = Loop::now() - began;
   }
 };
 
@@ -115,9 +134,8 @@ void Connection::read_ahead() {
                                       Outbox::kMinBlockBytes, Outbox::kMaxBlockBytes);
   while (const auto block = io_ ? outbox_.next_read(io_->layout, block_bytes) : std::nullopt) {
     BufferRef buffer = lane_.buffers()->take(std::min(block_bytes, io_->layout.chunk_bytes));
-    const bool slow =
-        !peer_load_.is_set && (pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow));
-    const Effort effort = slow && pack_choice_.tries_next() ? Effort::kFull : Effort::kZerosOnly;
+    const Effort effort = pack_choice_.limit(peer_load_.is_set ? Effort::kZerosOnly
+                                                               : lane_.effort().next_effort(link_));
     const auto reading = std::make_shared<Reading>(
         Reading{weak_from_this(), io_, *block, std::move(buffer), effort});
     lane_.reader_of(*io_).post(
@@ -134,8 +152,15 @@ void Connection::read_ahead() {
 }
 
 void Connection::on_block(const Reading& reading) {
-  if (reading.effort == Effort::kFull && reading.read)
+  if (reading.read && reading.block.prefix && reading.block.offset == 0)
+    received_offers_.on_looked_up(reading.has_prefix);
+  if (reading.read && reading.effort != Effort::kZerosOnly && !reading.has_prefix) {
     pack_choice_.on_tried(!reading.packed.empty());
+    if (!reading.packed.empty())
+      lane_.effort().on_compressed(reading.effort, reading.block.bytes, payload_of(reading.packed),
+                                   reading.compress_time);
+  }
+
   if (!reading.read) {
     if (outbox_.on_unreadable(reading.block))
       tell(ChunkUnreadable{reading.block.chunk, reading.read.error()});
@@ -180,6 +205,7 @@ std::optional<std::size_t> Connection::payload_to_write() {
   const bool paid = message_bytes > kUrgentBytes
                         ? up_.pay(message_bytes, Loop::now())
                         : up_.pay(payload_bytes + kDataOverheadBytes, Loop::now());
+  was_held_up_ |= !paid;
   if (!paid && !std::exchange(held_up_, true))
     lane_.wait_for_bandwidth(weak_from_this(), Flow::kUp, up_.due());
   if (!paid) return urgent ? std::optional<std::size_t>(0) : std::nullopt;
@@ -207,9 +233,8 @@ void Connection::write_next(std::size_t payload_bytes) {
   written_ += out_.size() + filled_.frame.size();
   const Time now = Loop::now();
   pace_.on_write(now);
-  if (!filled_.frame.empty() && link_.on_frame(filled_.frame.size(), unacknowledged_bytes(socket_),
-                                               round_trip_of(socket_), now))
-    last_link_was_slow = link_.is_slow() == true;
+  if (!filled_.frame.empty())
+    note_data_frame(filled_.frame.size(), unacknowledged_bytes(socket_) >= kMinBacklogBytes, now);
   std::array<uv_buf_t, 2> parts;
   unsigned count = 0;
   for (const ByteView part : {ByteView(out_), ByteView(filled_.frame)})
@@ -235,6 +260,18 @@ void Connection::write_next(std::size_t payload_bytes) {
   if (status == 0) return;
   writing_ = false;
   close(socket_error("cannot send to", remote_, status));
+}
+
+void Connection::note_data_frame(std::size_t bytes, bool was_held, Time now) {
+  const Duration gap = now - std::exchange(last_data_frame_, now).value_or(now);
+  // Otherwise the last frame took about a round trip, and the link was idle after it.
+  const bool was_busy = std::exchange(was_held_up_, false) || was_held;
+  const Duration busy = was_busy ? gap : std::min(gap, round_trip_of(socket_));
+  link_.on_frame(bytes, busy, now);
+
+  EffortControl& effort = lane_.effort();
+  effort.on_frame(bytes, busy, now);
+  if (effort.wants_idle_time(now)) effort.on_idle_time(read_idle_time("/"), now);
 }
 
 void Connection::on_written(int status) {

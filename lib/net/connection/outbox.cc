@@ -11,6 +11,7 @@ namespace {
 // A usual message in its frame takes one block of memory.
 constexpr std::size_t kFirstBytes = 640;
 constexpr std::uint32_t kMaxGatheredPayloadBytes = 32;
+constexpr std::size_t kMinCompressedMessageBytes = 512;
 
 }  // namespace
 
@@ -20,13 +21,20 @@ void Outbox::push_plain(ByteView bytes) {
   plain_bytes_ = messages_.size();
 }
 
-void Outbox::push_message(const WireMessage& message) {
+void Outbox::push_message(const WireMessage& message, bool may_compress) {
   const std::size_t start = messages_.size();
   if (start == 0) messages_.reserve(kFirstBytes);
   messages_.resize(start + kFrameHeaderBytes);
   messages_ = encode_wire(message, std::move(messages_));
+  const ByteView body = ByteView(messages_).subspan(start + kFrameHeaderBytes);
+  P2P_CHECK(body.size() <= kMaxMessageBytes);
+  if (may_compress && body.size() >= kMinCompressedMessageBytes)
+    if (Bytes compressed = {kCompressedMessage}; append_compressed(body, compressed)) {
+      messages_.resize(start + kFrameHeaderBytes);
+      messages_.insert(messages_.end(), compressed.begin(), compressed.end());
+    }
+
   const std::size_t body_bytes = messages_.size() - start - kFrameHeaderBytes;
-  P2P_CHECK(body_bytes <= kMaxMessageBytes);
   put_u32(messages_.data() + start, static_cast<std::uint32_t>(body_bytes));
   messages_.resize(messages_.size() + kFrameTagBytes);
 }
@@ -69,7 +77,8 @@ std::optional<Outbox::Block> Outbox::next_read(const Layout& layout, std::uint32
     const std::uint32_t left = length_of(sending, layout) - sending.asked;
     if (left == 0) continue;
     const std::uint32_t bytes = std::min(left, block_bytes);
-    Block block{sending.chunk, sending.asked, bytes, ranges_of(sending, sending.asked, bytes)};
+    Block block{sending.chunk, sending.asked, bytes, ranges_of(sending, sending.asked, bytes),
+                sending.prefix};
     sending.asked += block.bytes;
     ++reads_;
     return block;
@@ -88,8 +97,8 @@ void Outbox::on_read(const Block& block, const BufferRef& buffer,
   if (parts.empty()) sending->blocks.push_back({block.offset, block.bytes, buffer});
   std::uint32_t start = 0;
   for (const CompressedPart& part : parts) {
-    sending->blocks.push_back(
-        {block.offset + start, part.plain_bytes, buffer, start, part.compressed_bytes});
+    sending->blocks.push_back({block.offset + start, part.plain_bytes, buffer, start,
+                               part.compressed_bytes, part.has_prefix});
     start += part.plain_bytes;
   }
 }
@@ -145,7 +154,7 @@ Outbox::Filled Outbox::fill_data(Sealer& sealer, const Layout& layout, std::size
   std::copy_n(payload + taken, kFrameTagBytes, under_tag_.begin());
   std::uint8_t* const body = payload - kDataHeaderBytes;
   put_u32(body, chunk);
-  put_u32(body + 4, packed ? offset | kCompressedBit : offset);
+  put_u32(body + 4, offset | (packed ? kCompressedBit : 0) | (block.has_prefix ? kPrefixBit : 0));
   const MutableBytes frame(body - kFrameHeaderBytes,
                            kFrameOverheadBytes + kDataHeaderBytes + payload_size);
   sealer.seal(FrameKind::kData, frame);

@@ -19,6 +19,8 @@
 
 namespace p2p::net {
 
+class SendingPrefix;
+
 class Outbox {
  public:
   // Chunks are read in blocks, and encrypted and sent from where they were read. Each block wakes
@@ -33,6 +35,7 @@ class Outbox {
     std::uint32_t offset;  // within what is sent of it
     std::uint32_t bytes;
     std::vector<ByteRange> ranges;  // where these bytes lie in the chunk, one after another
+    std::shared_ptr<SendingPrefix> prefix = nullptr;
   };
   // What a fill() took of the chunks.
   struct Filled {
@@ -47,10 +50,11 @@ class Outbox {
 
   // Of the handshake: sent as it is, before everything else.
   void push_plain(ByteView bytes);
-  void push_message(const WireMessage& message);
+  void push_message(const WireMessage& message, bool may_compress = false);
   // Of a chunk with ranges, only these are sent.
-  void push_chunk(ChunkIndex chunk, std::vector<ByteRange> ranges = {}) {
-    chunks_.push_back({chunk, std::move(ranges)});
+  void push_chunk(ChunkIndex chunk, std::vector<ByteRange> ranges = {},
+                  std::shared_ptr<SendingPrefix> prefix = nullptr) {
+    chunks_.push_back({chunk, std::move(ranges), std::move(prefix)});
   }
   // False: it is not here, or all of it was taken.
   bool drop_chunk(ChunkIndex chunk);
@@ -89,13 +93,15 @@ class Outbox {
     BufferRef buffer;
     std::uint32_t start = 0;             // within the buffer
     std::uint32_t compressed_bytes = 0;  // 0: it is not packed; else it is sent as one frame
+    bool has_prefix = false;
   };
   struct Outgoing {
     ChunkIndex chunk;
     std::vector<ByteRange> ranges = {};  // empty: the whole chunk
-    std::uint32_t taken = 0;             // by fill()
-    std::uint32_t loaded = 0;            // read so far
-    std::uint32_t asked = 0;             // by next_read()
+    std::shared_ptr<SendingPrefix> prefix = nullptr;
+    std::uint32_t taken = 0;   // by fill()
+    std::uint32_t loaded = 0;  // read so far
+    std::uint32_t asked = 0;   // by next_read()
     std::deque<Loaded> blocks = {};
   };
   static std::uint32_t length_of(const Outgoing& sending, const Layout& layout);

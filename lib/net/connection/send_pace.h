@@ -16,7 +16,6 @@ class SendPace {
  public:
   static constexpr std::size_t kLeastBytes = 8 * 1024;
   static constexpr std::size_t kMostBytes = 2 * 1024 * 1024;
-  // A connection with less ahead is slow.
   static constexpr std::size_t kFastBytes = 256 * 1024;
   // Before anything is measured.
   static constexpr std::size_t kFirstBytes = 32 * 1024;
@@ -40,9 +39,6 @@ class SendPace {
   // Maximum payload of a data frame.
   std::size_t frame_bytes() const { return std::max(frame_bytes_, ahead_bytes_); }
 
-  // Does the network take less than about 16 MB a second? False before anything is measured.
-  bool is_slow() const { return measured_ && ahead_bytes_ < kFastBytes; }
-
   // A write begins, after another or after a pause.
   void on_write(Time now) {
     if (busy_) return;
@@ -65,7 +61,6 @@ class SendPace {
     begin_sample(now);
     if (is_lower_bound && ahead < std::max(ahead_bytes_, kFastBytes)) return false;
     frame_bytes_ = bytes_in(kFrameTime, kEfficientFrameBytes);
-    measured_ = true;
     return std::exchange(ahead_bytes_, ahead) != ahead_bytes_;
   }
   // The kernel has sent what it took. This measures a connection whose writes never block.
@@ -84,7 +79,7 @@ class SendPace {
   }
 
   std::size_t ahead_bytes_ = kFirstBytes, frame_bytes_ = kFirstBytes;
-  bool busy_ = false, measured_ = false, has_awaited_disk_ = false;
+  bool busy_ = false, has_awaited_disk_ = false;
   Time since_;
   std::size_t bytes_ = 0;
 };

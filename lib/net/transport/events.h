@@ -21,6 +21,7 @@
 #include "content/manifest.h"
 #include "crypto/channel.h"
 #include "net/transport/wire_message.h"
+#include "storage/reuse/prefix_plan.h"
 #include "storage/reuse/reuse_plan.h"
 
 namespace p2p::net {
@@ -41,6 +42,8 @@ struct ContentIo {
   std::shared_ptr<ChunkProofs> proofs = nullptr;
   // Like `reuse`, for other chunks: what identical files of this content have of them.
   std::shared_ptr<LateReusePlan> repeats = std::make_shared<LateReusePlan>();
+  // The prefixes that are offered to neighbours; may be null.
+  std::shared_ptr<const PrefixPlan> prefixes = nullptr;
 };
 
 // Events of a connection.
@@ -51,6 +54,9 @@ struct Opened {
   bool outbound;
   Cipher cipher;
   Abilities abilities = {};  // of the other side: what a later version may say to it
+  PrefixKey prefix_key = {};
+  // The bytes of all frames that have arrived so far. The lane keeps counting.
+  std::shared_ptr<const std::atomic<std::uint64_t>> wire_bytes = nullptr;
 };
 struct Received {
   WireMessage message;

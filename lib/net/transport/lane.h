@@ -88,6 +88,7 @@ class Lane {
     unpack_buffer_.resize(kPartBytes);
     return unpack_buffer_;
   }
+  EffortControl& effort() { return effort_; }
   const std::shared_ptr<BufferPool>& buffers() { return config_.buffers; }
   // For the content. Jobs may outlast their connection, and where their disk hangs the lane: what
   // uses the lane follows a job, see DiskThread::post().
@@ -139,6 +140,7 @@ class Lane {
   LaneConfig config_;
   EventQueue& events_;
   Bytes read_buffer_, unpack_buffer_;
+  EffortControl effort_;
   absl::flat_hash_map<ConnectionId, std::shared_ptr<Connection>> connections_;
   // Each in the order of its deadlines, as all in it have the same timeout.
   Deadlines half_open_, dialling_, closing_;

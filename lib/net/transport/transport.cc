@@ -241,8 +241,11 @@ void Transport::send_outline_part(ConnectionId id, std::uint32_t offset,
 void Transport::drop_chunk(ConnectionId id, ChunkIndex chunk) {
   lane_of(id).with(id, [chunk](Connection& connection) { connection.drop_chunk(chunk); });
 }
-void Transport::send_chunk(ConnectionId id, ChunkIndex chunk) {
-  lane_of(id).with(id, [chunk](Connection& connection) { connection.send_chunk(chunk); });
+void Transport::send_chunk(ConnectionId id, ChunkIndex chunk,
+                           std::shared_ptr<const OlderFiles> older) {
+  lane_of(id).with(id, [chunk, older = std::move(older)](Connection& connection) {
+    connection.send_chunk(chunk, older);
+  });
 }
 void Transport::stop_sending(ConnectionId id, ChunkIndex chunk) {
   lane_of(id).with(id, [chunk](Connection& connection) { connection.stop_sending(chunk); });

@@ -129,7 +129,9 @@ class Transport {
   void send_outline_part(ConnectionId id, std::uint32_t offset,
                          std::shared_ptr<const Bytes> encoded);
   void drop_chunk(ConnectionId id, ChunkIndex chunk);
-  void send_chunk(ConnectionId id, ChunkIndex chunk);
+  // With `older`, the chunk is encoded against the prefix that the other side has offered.
+  void send_chunk(ConnectionId id, ChunkIndex chunk,
+                  std::shared_ptr<const OlderFiles> older = nullptr);
   void stop_sending(ConnectionId id, ChunkIndex chunk);
   // After what was sent before; answered by Closed.
   void close(ConnectionId id);

@@ -69,6 +69,10 @@ FetcherList::Parting parting_by(peer::ByeReason reason) {
   }
 }
 
+std::uint64_t wire_bytes_of(const net::Opened& opened) {
+  return opened.wire_bytes ? opened.wire_bytes->load(std::memory_order_relaxed) : 0;
+}
+
 bool is_verdict(const net::Event& event) {
   return std::holds_alternative<net::ChunkVerified>(event.what) ||
          std::holds_alternative<net::ChunkMisfit>(event.what) ||
@@ -113,6 +117,7 @@ SwarmSession::SwarmSession(net::Loop& loop, net::Transport& transport, SessionSc
       book_(with_self(config_.book, transport.self()), random.fork("peer book"), net::Loop::now()),
       manifest_fetch_(config_.content, !config_.may_read_origin, own_resources().memory_bytes),
       outlines_(loop, transport),
+      prefixes_(loop, transport, handlers_.find_older),
       timer_(loop, [this] {
         const Time now = net::Loop::now();
         book_.on_timeout(now);
@@ -234,6 +239,8 @@ void SwarmSession::reload(std::shared_ptr<const net::ContentIo> io) {
   io_ = std::move(io);
   is_unloaded_ = false;
   if (swarm_->complete()) outlines_.set_complete(io_);
+  for (const auto& [id, neighbour] : neighbours_)
+    if (neighbour.joined) transport_.attach(id, io_);
   for (auto& [id, neighbour] : neighbours_)
     for (const peer::Message& message : std::exchange(neighbour.deferred, {}))
       on_message(id, neighbour.opened, message);
@@ -370,6 +377,18 @@ void SwarmSession::fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Dur
   drain();
 }
 
+void SwarmSession::probe_prefixes(const PrefixPlan& plan) {
+  const auto sender = outline_fetch_->sender();
+  const net::Opened* const opened = sender ? &neighbours_.at(*sender).opened : nullptr;
+  if (opened == nullptr || !opened->abilities.has(Ability::kPrefixes))
+    return outline_handlers_.on_verdict(false);
+
+  outline_fetch_->probe(
+      {plan.sample(peer::kMaxProbedPrefixes, peer::kMaxPiecesInMessage, opened->prefix_key)},
+      net::Loop::now());
+  drain();
+}
+
 void SwarmSession::want_details(std::shared_ptr<const Outline> outline,
                                 const std::vector<std::uint32_t>& groups) {
   outlines_.keep(outline);
@@ -378,10 +397,19 @@ void SwarmSession::want_details(std::shared_ptr<const Outline> outline,
 }
 
 // Of those who have an older version, or have something for them. False: it is another.
-bool SwarmSession::on_outline_message(net::ConnectionId id, const peer::Message& message) {
+bool SwarmSession::on_outline_message(net::ConnectionId id, Neighbour& neighbour,
+                                      const peer::Message& message) {
   const Time now = net::Loop::now();
   if (const auto* outline = std::get_if<peer::OutlineRequest>(&message)) {
     outlines_.on_request(id, *outline);
+    if (neighbour.opened.abilities.has(Ability::kPrefixes)) prefixes_.prepare(io_.get());
+  } else if (std::holds_alternative<peer::Prefixes>(message)) {
+    neighbour.offers_prefixes = true;
+  } else if (const auto* probe = std::get_if<peer::PrefixProbe>(&message)) {
+    prefixes_.on_probe(id, neighbour.opened.prefix_key, *probe,
+                       swarm_ && swarm_->complete() ? io_ : nullptr);
+  } else if (const auto* verdict = std::get_if<peer::PrefixVerdict>(&message)) {
+    if (outline_fetch_) outline_fetch_->on_verdict(id, *verdict);
   } else if (const auto* detail = std::get_if<peer::DetailRequest>(&message)) {
     if (!outlines_.on_request(id, *detail))
       say_bye(id, {peer::ByeReason::kViolation, "too many segment requests"});
@@ -497,7 +525,7 @@ void SwarmSession::on_message(net::ConnectionId id, const net::Opened& from,
   } else if (const auto* part = std::get_if<peer::ManifestPart>(&message)) {
     manifest_bytes_ += part->data.size();
     if (!swarm_) manifest_fetch_.on_part(id, *part, net::Loop::now());
-  } else if (on_outline_message(id, message)) {
+  } else if (on_outline_message(id, neighbour, message)) {
     // It is no message of chunks.
   } else if (swarm_) {
     const Time now = net::Loop::now();
@@ -648,6 +676,12 @@ void SwarmSession::on_bye(net::ConnectionId id, Neighbour& neighbour, const peer
   transport_.close(id);
 }
 
+std::uint64_t SwarmSession::wire_bytes() const {
+  std::uint64_t bytes = closed_wire_bytes_;
+  for (const auto& [id, neighbour] : neighbours_) bytes += wire_bytes_of(neighbour.opened);
+  return bytes;
+}
+
 std::vector<PeerSample> SwarmSession::peer_samples() const {
   std::vector<PeerSample> peers;
   for (const auto& [id, neighbour] : neighbours_)
@@ -769,6 +803,8 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
   if (found == neighbours_.end()) return;
   Neighbour neighbour = std::move(found->second);
   neighbours_.erase(found);
+  closed_wire_bytes_ += wire_bytes_of(neighbour.opened);
+  prefixes_.forget(id, neighbours_.empty());
   end_fetcher(neighbour, FetcherList::Parting::kLeft);
   if (!neighbour.closing) net::log_debug("lost a peer: ", why.message);
   if (neighbour.joined && !neighbour.closing) {
@@ -837,7 +873,10 @@ void SwarmSession::act(peer::SwarmAction action) {
   } else if (auto* dropped = std::get_if<peer::DropChunk>(&action)) {
     transport_.drop_chunk(dropped->connection, dropped->chunk);
   } else if (auto* give = std::get_if<peer::SendChunk>(&action)) {
-    transport_.send_chunk(give->connection, give->chunk);
+    const auto to = neighbours_.find(give->connection);
+    const bool has_offers = to != neighbours_.end() && to->second.offers_prefixes;
+    transport_.send_chunk(give->connection, give->chunk,
+                          has_offers ? prefixes_.older(io_.get()) : nullptr);
   } else if (auto* stop_it = std::get_if<peer::StopSending>(&action)) {
     transport_.stop_sending(stop_it->connection, stop_it->chunk);
   } else if (auto* disconnect = std::get_if<peer::Disconnect>(&action)) {
@@ -899,6 +938,9 @@ void SwarmSession::act(peer::OutlineAction action) {
     outline_handlers_.on_detail(detail->first, std::move(detail->segments));
   } else if (std::holds_alternative<peer::DetailsDone>(action)) {
     outline_handlers_.on_details_done();
+  } else if (const auto* probe = std::get_if<peer::ProbeDone>(&action)) {
+    prefixes_.set_verdict(probe->pays);
+    outline_handlers_.on_verdict(probe->pays);
   }
 }
 

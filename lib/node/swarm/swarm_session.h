@@ -16,6 +16,7 @@
 #include "node/swarm/fetcher_list.h"
 #include "node/swarm/outline_service.h"
 #include "node/swarm/peer_handler.h"
+#include "node/swarm/prefix_service.h"
 #include "node/swarm/session_scheduler.h"
 #include "peer/extra_connections.h"
 #include "peer/manifest_fetch.h"
@@ -83,6 +84,8 @@ struct SessionHandlers {
   std::function<void()> on_banned = nullptr;
   // After unload(): a peer waits for reload(). It must post its work.
   std::function<void()> on_needed = nullptr;
+  // Optional. It runs when a neighbour has an older version.
+  FindOlder find_older = nullptr;
 };
 
 // For who has an older version.
@@ -91,6 +94,7 @@ struct OutlineHandlers {
   // Of consecutive groups.
   std::function<void(std::uint32_t first, std::vector<Segment> segments)> on_detail;
   std::function<void()> on_details_done;
+  std::function<void(bool pays)> on_verdict;
 };
 
 // Describes a problem that SessionHandlers::on_problem reported.
@@ -129,6 +133,7 @@ class SwarmSession final : public PeerHandler {
   // For a session that is done and has no connections: frees what start() was given. The content
   // stays announced, and peers that connect wait until reload().
   void unload();
+  // Also for a complete session whose data has moved.
   void reload(std::shared_ptr<const net::ContentIo> io);
   bool is_unloaded() const { return is_unloaded_; }
   bool has_connections() const { return !neighbours_.empty(); }
@@ -159,8 +164,12 @@ class SwarmSession final : public PeerHandler {
   // come, for the segments of these groups of it.
   void fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Duration time,
                      OutlineHandlers handlers);
+  // Between the two: asks the index's sender whether these prefixes make details needless.
+  void probe_prefixes(const PrefixPlan& plan);
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups);
+  // See PrefixService::lend().
+  void lend_older(std::shared_ptr<const OlderFiles> older) { prefixes_.lend(std::move(older)); }
 
   // Before start(), once: asks the neighbours for the list of identical files, and holds the
   // candidates back until it is overdue, or `on_list` has called hold().
@@ -200,6 +209,8 @@ class SwarmSession final : public PeerHandler {
   peer::Hunger hunger() const { return swarm_ ? swarm_->hunger() : peer::Hunger::kStarved; }
   // Payload bytes of chunks that came in so far; and of the manifest.
   std::uint64_t received_bytes() const { return received_bytes_; }
+  // All frames that peers have sent, as they were on the wire.
+  std::uint64_t wire_bytes() const;
 
   // Returns a sample for each neighbour that has joined. Call it only after start().
   std::vector<PeerSample> peer_samples() const;
@@ -238,6 +249,7 @@ class SwarmSession final : public PeerHandler {
     std::optional<peer::Chunks> early;
     Time next_peers = Time::min();  // Peers before it are skipped
     bool fetches = false;           // it has lacked some of what it wants
+    bool offers_prefixes = false;
     std::uint64_t received_bytes = 0;
     std::vector<peer::Message> deferred = {};  // until reload()
   };
@@ -279,7 +291,7 @@ class SwarmSession final : public PeerHandler {
   void look_for_missing(Time now);
   void tell_unreadable(const Error& why);
   void on_verdict(const net::Event& event, bool closing);
-  bool on_outline_message(net::ConnectionId id, const peer::Message& message);
+  bool on_outline_message(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
   void leave_cores(net::ConnectionId id, Time now);
   void act(peer::SwarmAction action);
   void act(peer::PeerBookAction action);
@@ -298,6 +310,7 @@ class SwarmSession final : public PeerHandler {
   peer::PeerBook book_;
   peer::ManifestFetch manifest_fetch_;
   OutlineService outlines_;
+  PrefixService prefixes_;
   std::optional<peer::OutlineFetch> outline_fetch_;  // from fetch_outline() on
   OutlineHandlers outline_handlers_;
   peer::RepeatsExchange repeats_;
@@ -330,7 +343,8 @@ class SwarmSession final : public PeerHandler {
   std::optional<Error> manifest_refusal_;
   std::map<std::string, Time> unreadable_;  // what was told of sources, and when it was so last
   std::uint64_t received_bytes_ = 0, manifest_bytes_ = 0, outline_bytes_ = 0, known_bytes_ = 0;
-  std::size_t unwritten_ = 0;  // whole chunks that wait for their verdict
+  std::uint64_t closed_wire_bytes_ = 0;  // of former neighbours
+  std::size_t unwritten_ = 0;            // whole chunks that wait for their verdict
   std::set<PeerId> met_;
   bool is_unloaded_ = false, has_asked_for_reload_ = false;
   bool draining_ = false;

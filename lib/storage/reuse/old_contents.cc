@@ -118,6 +118,12 @@ std::optional<OldPlace> OldContents::find_segment(const Segment& segment) const 
   return OldPlace{found->source, found->offset};
 }
 
+void OldContents::skip(std::uint32_t source, const ByteRuns& runs) {
+  for (Entry& group : groups_)
+    if (group.source == source && is_mostly_within({group.offset, group.bytes}, runs))
+      group.found = true;
+}
+
 std::uint64_t OldContents::bytes_left() const {
   std::uint64_t left = 0;
   for (const Entry& group : groups_)

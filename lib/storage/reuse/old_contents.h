@@ -55,6 +55,8 @@ class OldContents {
   // where there is none. Not thread-safe.
   std::optional<OldPlace> find_group(const Segment& group);
   std::optional<OldPlace> find_segment(const Segment& segment) const;
+  // Groups that lie mostly in these bytes count as found, so they are not cut into segments.
+  void skip(std::uint32_t source, const ByteRuns& runs);
   // They can still be read, but nothing is found any more.
   void forget_index();
 

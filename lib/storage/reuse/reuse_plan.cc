@@ -202,6 +202,15 @@ ReuseSearch::ReuseSearch(std::shared_ptr<const Outline> outline, std::shared_ptr
   }
 }
 
+void ReuseSearch::skip(const ByteRuns& runs) {
+  std::erase_if(missing_groups_, [&](std::uint32_t group) {
+    const ByteRun run{outline_->starts[group], outline_->groups[group].bytes};
+    if (!is_mostly_within(run, runs)) return false;
+    total_bytes_ -= run.bytes;
+    return true;
+  });
+}
+
 std::uint64_t ReuseSearch::found_bytes() const {
   std::uint64_t found = 0;
   for (const ReusePlan::Known& known : known_) found += known.bytes;

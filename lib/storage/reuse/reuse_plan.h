@@ -113,6 +113,10 @@ class ReuseSearch {
               ByteRuns wanted = {{0, kMaxContentBytes}});
 
   const std::vector<std::uint32_t>& missing_groups() const { return missing_groups_; }
+  // The groups that were found, in ascending order.
+  const std::vector<ReusePlan::Known>& found() const { return known_; }
+  // Missing groups that lie mostly in these bytes need no details.
+  void skip(const ByteRuns& runs);
   // See kWorthwhileShare.
   bool is_worthwhile() const;
   // Could details find more than they cost? Not where the old contents have hardly anything beside

@@ -33,8 +33,24 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The search for moved data lists the whole target again. That pays if this much is missing.
+// The search for moved files lists the whole target again. That pays if this much is missing.
 constexpr std::uint64_t kMinRelistedBytes = std::uint64_t{4} * 1024 * 1024;
+
+// `files` needs only its root and entries.
+Result<std::vector<OldSource>> open_as_older(Manifest files, const fs::path& target) {
+  std::uint64_t bytes = 0;
+  for (const Entry& entry : files.entries)
+    if ((bytes += entry.size_bytes) > kMaxContentBytes)
+      return limit_error(target.string(), " is larger than ", kMaxContentBytes, " bytes");
+  files.chunk_bytes = pick_chunk_bytes(bytes);
+  if (files.root == Manifest::Root::kFolder)
+    files.cuts = cut_at_files(files.entries, files.chunk_bytes);
+  files.chunk_hashes.resize(files.layout().chunk_count());
+
+  const auto listing = std::make_shared<const Manifest>(std::move(files));
+  P2P_ASSIGN(auto opened, FileSet::open(listing, target, FileSet::Mode::kRead));
+  return std::vector{OldSource{listing->layout(), std::move(opened), listing}};
+}
 
 bool has_size(const struct stat& status, const Entry& entry) {
   return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
@@ -824,27 +840,39 @@ std::optional<ProvenRanges> UpdatePlan::proven_ranges() const {
   return ProvenRanges{unchanged_.earlier, std::move(ranges)};
 }
 
-OpenOldSources UpdatePlan::older_version(std::uint64_t missing_bytes, bool with_kept) const {
-  if (!root_ || (!with_kept && missing_bytes < kMinRelistedBytes) ||
+OpenOldSources UpdatePlan::older_version(const Bitfield& missing, bool with_kept) const {
+  if (!root_ || (!with_kept && missing.none()) ||
       std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
     return nullptr;
+
+  const ByteRuns missing_runs = runs_of_chunks(layout_, missing);
+  const std::vector<std::uint64_t> starts = entry_offsets(*manifest_);
+  const bool relists = with_kept || manifest_->root == Manifest::Root::kFile ||
+                       bytes_of_runs(missing_runs) >= kMinRelistedBytes;
   std::vector<std::string> kept;  // sorted
-  for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i)
-    if (entries_[i].change == Change::kNone || entries_[i].change == Change::kMetadata)
-      kept.push_back(manifest_->entries[i].path);
+  Manifest others{Manifest::Root::kFolder, "older"};
+  for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i) {
+    const Entry& entry = manifest_->entries[i];
+    const Found& found = entries_[i];
+    const bool stays = (found.change == Change::kNone || found.change == Change::kMetadata) &&
+                       runs_touching(missing_runs, {starts[i], entry.size_bytes}).empty();
+    if (stays && relists) kept.push_back(entry.path);
+    if (!stays && !relists && S_ISREG(found.status.st_mode) && part_.chosen[i])
+      others.entries.push_back(
+          {Entry::Kind::kFile, entry.path, static_cast<std::uint64_t>(found.status.st_size)});
+  }
+  if (!relists) return std::bind_front(open_as_older, std::move(others), target_);
+
   return
       [kept = std::move(kept), target = target_,
        patterns = name_.empty() ? patterns_ : PartPatterns()]() -> Result<std::vector<OldSource>> {
         P2P_ASSIGN(const Listing listing, list_path(target, {patterns.except}));
         P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
-        auto others = std::make_shared<Manifest>(*listing.manifest);
-        std::erase_if(others->entries, [&](const Entry& entry) {
+        Manifest listed = *listing.manifest;
+        std::erase_if(listed.entries, [&](const Entry& entry) {
           return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
         });
-        if (others->cuts) others->cuts = cut_at_files(others->entries, others->chunk_bytes);
-        others->chunk_hashes.resize(others->layout().chunk_count());
-        P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
-        return std::vector{OldSource{others->layout(), std::move(files), others}};
+        return open_as_older(std::move(listed), target);
       };
 }
 

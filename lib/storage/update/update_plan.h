@@ -56,9 +56,10 @@ class UpdatePlan {
   // Ends those decisions. Other files stay kUndecided. Errors: kExists as for make().
   Status end_decisions();
 
-  // The files that the update may replace or leave behind, as a source of moved or shifted data.
-  // Null if too little is missing to pay for a search. `with_kept` adds the files that stay.
-  OpenOldSources older_version(std::uint64_t missing_bytes, bool with_kept = false) const;
+  // The files that the update may replace or leave behind, and those that share a `missing` chunk
+  // with them, as a source of moved or shifted data. `with_kept` adds the other files that stay.
+  // May be null.
+  OpenOldSources older_version(const Bitfield& missing, bool with_kept = false) const;
 
   // The present chunks in files that are unchanged since the target's record. A store with that
   // version need not hash them again.

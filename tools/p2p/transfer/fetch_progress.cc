@@ -24,6 +24,7 @@ constexpr Duration kWaitLogInterval = std::chrono::seconds(10);
 // Of a name so much is worth more than the last of the figures.
 constexpr std::size_t kLeastName = 8;
 constexpr std::size_t kLogColumns = 1000;
+constexpr std::uint64_t kLeastWireDifference = 16 * 1024;
 // "100.0 %", "  1.05 MB/s" and "  59 s left".
 constexpr std::size_t kWidestShare = 7, kWidestRate = 11, kWidestTime = 11;
 
@@ -32,6 +33,14 @@ std::string share_of(const engine::FetchProgress& progress) {
   const double percent =
       progress.bytes_total == 0 ? 100 : 100 * static_cast<double>(progress.bytes_present()) / whole;
   return absl::StrFormat("%.1f %%", percent);
+}
+
+// Empty if the downloaded bytes are about those on the wire.
+std::string wire_text(const engine::FetchProgress& progress) {
+  const std::uint64_t wire = progress.bytes_wire.value_or(progress.bytes_fetched);
+  const auto [less, more] = std::minmax(wire, progress.bytes_fetched);
+  if (more - less <= std::max(kLeastWireDifference, more / 20)) return "";
+  return absl::StrCat("; ", format_bytes(wire + progress.bytes_origin), " on the wire");
 }
 
 }  // namespace
@@ -116,7 +125,7 @@ std::string done_text(const engine::FetchProgress& progress) {
   if (progress.updated)
     return absl::StrCat("updated ", progress.path.string(), " in ",
                         format_duration(progress.elapsed), ": ", update_text(*progress.updated),
-                        "; downloaded ", format_bytes(came));
+                        "; downloaded ", format_bytes(came), wire_text(progress));
   const auto& part = progress.part;
   const std::string what =
       part ? part_text(part->entries, part->of, part->bytes) : format_bytes(progress.bytes_total);
@@ -146,7 +155,7 @@ std::string done_text(const engine::FetchProgress& progress) {
         std::pair(progress.bytes_older, " reused from the older version"),
         std::pair(progress.bytes_repeated, " copied from identical files")})
     if (bytes > 0) absl::StrAppend(&text, ", ", format_bytes(bytes), how);
-  return text;
+  return text + wire_text(progress);
 }
 
 }  // namespace p2p::cli

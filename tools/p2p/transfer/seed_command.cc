@@ -91,14 +91,21 @@ bool stays_in_foreground(const SeedOptions& options) {
   return (has_several_paths || passes_limits_to_agent(options)) && !options.wants_copies();
 }
 
+Result<std::vector<std::filesystem::path>> absolute_paths(const std::vector<std::string>& given) {
+  std::vector<std::filesystem::path> paths;
+  for (const std::string& each : given) {
+    std::error_code failure;
+    paths.push_back(std::filesystem::absolute(each, failure));
+    if (failure) return system_error("find", each, failure.value());
+  }
+  return paths;
+}
+
 Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
   engine::SeedRequest request{
       {}, {}, {}, how.chunk_bytes, options.name, options.tree, options.rehash};
-  for (const std::string& given : options.paths) {
-    std::error_code failure;
-    request.paths.push_back(std::filesystem::absolute(given, failure));
-    if (failure) return system_error("find", given, failure.value());
-  }
+  P2P_SET(request.paths, absolute_paths(options.paths));
+  P2P_SET(request.older, absolute_paths(options.older));
   if (!options.link.empty()) P2P_SET(request.link, read_link(options.link));
   return request;
 }
@@ -400,6 +407,10 @@ Status prepare_seed(SeedOptions& options) {
     return usage_error(
         "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
         "file names or metadata");
+  for (const std::string& older : options.older) {
+    P2P_ASSIGN(const bool exists, path_exists(older));
+    if (!exists) return usage_error(Cause::kNotFound, "--from: ", older, " does not exist");
+  }
   P2P_ASSIGN(options.tree, read_tree_flags(flags, options.paths));
   return {};
 }
@@ -513,6 +524,9 @@ void add_seed(CommandSpec& app, Run& run) {
                   "The content's name; by default the path's, or that of the paths' common folder");
   add_flag_option(*command, "--link LINK", options->link,
                   "Seed an existing link, after verifying that PATH matches it");
+  add_own_option(*command, "--from PATH", &options->older,
+                 "An older version on this disk; hosts that have it too get only the differences")
+      ->group(FlagGroup::kSelection);
   add_copies_option(*command, options->copies,
                     "Replicate to this many agents, or all, and exit once the replicas are on disk")
       ->group(FlagGroup::kReplicas);

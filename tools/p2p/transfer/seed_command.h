@@ -12,7 +12,8 @@ struct SeedOptions : NetworkOptions {
   std::vector<std::string> paths;
   std::string name, link, chunk_size;
   TreeFlags tree_flags;
-  TreeOptions tree;  // set by prepare_seed()
+  TreeOptions tree;                // set by prepare_seed()
+  std::vector<std::string> older;  // of --from
   bool rehash = false, json = false;
   std::shared_ptr<PipedFile> piped;  // set by start_seeding() if the path is stdin
   CopiesOptions copies;              // if given, seeding ends once agents have them on disk

@@ -1,0 +1,105 @@
+#include "net/connection/effort.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+namespace p2p::net {
+namespace {
+
+// Plain bytes per second of each Effort after the first, for programs on one core of an EPYC.
+constexpr std::array kNominalSpeeds = {450e6, 340e6, 240e6, 100e6};
+// The averages follow about this many bytes.
+constexpr double kAveragedBytes = 4 << 20;
+// Compression takes this much less than the CPU that is spare, so it backs off when none is left.
+constexpr double kIdleMargin = 0.05;
+
+double nominal_speed(Effort effort) {
+  return kNominalSpeeds.at(static_cast<std::size_t>(effort) - 1);
+}
+
+}  // namespace
+
+bool LinkRate::on_frame(std::size_t bytes, Duration busy, Time now) {
+  if (!since_) since_ = now - busy;
+  busy_ = std::min(busy_ + busy, now - *since_);
+  bytes_ += bytes;
+  if (busy_ < kSampleTime && bytes_ < kSampleBytes) return false;
+
+  const auto sent = static_cast<double>(std::exchange(bytes_, 0));
+  const double seconds = to_seconds(std::exchange(busy_, {}));
+  // The last term keeps the rate finite while samples take no time.
+  rate_ = sent / std::max({seconds, sent / (kMaxRise * rate_), sent / 1e11});
+  since_ = now;
+  return true;
+}
+
+double EffortControl::load_of(Effort effort, double plain_rate) const {
+  return plain_rate * slowness_ / nominal_speed(effort);
+}
+
+Effort EffortControl::effort_for(const LinkRate& own) const {
+  const double rate = link_.bytes_per_second(), plain_rate = rate * ratio_;
+  if (load_of(Effort::kHigh, plain_rate) <= spare_) return Effort::kHigh;
+  if (load_of(Effort::kNormal, plain_rate) <= spare_) return Effort::kNormal;
+
+  const double share = std::max(spare_, kLeastShare);
+  if (load_of(Effort::kFast, plain_rate) <= share ||
+      load_of(Effort::kFast, own.bytes_per_second() * ratio_) <= kLeastShare)
+    return Effort::kFast;
+  // Even a compressor that cannot fill the link gains, as long as it is faster than the link.
+  return load_of(Effort::kFastest, rate) <= share ? Effort::kFastest : Effort::kZerosOnly;
+}
+
+Effort EffortControl::next_effort(const LinkRate& own) {
+  const Effort effort = effort_for(own);
+  if (effort != Effort::kNormal) return effort;
+
+  const double plain_rate = link_.bytes_per_second() * ratio_;
+  const double normal = load_of(effort, plain_rate), high = load_of(Effort::kHigh, plain_rate);
+  if ((high_credit_ += (spare_ - normal) / (high - normal)) < 1) return effort;
+  high_credit_ -= 1;
+  return Effort::kHigh;
+}
+
+bool EffortControl::takes_prefix(const LinkRate& own) const {
+  return std::min(link_.bytes_per_second(), own.bytes_per_second()) <=
+         nominal_speed(Effort::kNormal);
+}
+
+void EffortControl::on_frame(std::size_t bytes, Duration busy, Time now) {
+  // Without this, one starved moment could end compression, and so the measurement, for good.
+  if (link_.on_frame(bytes, busy, now) && !std::exchange(has_compressed_, false))
+    slowness_ = (slowness_ + 1) / 2;
+}
+
+void EffortControl::on_compressed(Effort effort, std::size_t plain_bytes,
+                                  std::size_t compressed_bytes, Duration took) {
+  const auto plain = static_cast<double>(plain_bytes);
+  const double weight = std::min(plain / kAveragedBytes, 1.0);
+  slowness_ += weight * (to_seconds(took) * nominal_speed(effort) / plain - slowness_);
+  ratio_ = 1 / (1 / ratio_ + weight * (static_cast<double>(compressed_bytes) / plain - 1 / ratio_));
+  compressing_ += took;
+  has_compressed_ = true;
+}
+
+void EffortControl::on_idle_time(std::optional<Duration> idle, Time now) {
+  if (idle && idle_ && idle_at_) {
+    const double cores = to_seconds(*idle - *idle_ + compressing_) / to_seconds(now - *idle_at_);
+    // Half of the last value remains, so that a short burst of other work changes little.
+    const double now_spare = std::clamp(cores - kIdleMargin, 0.0, kMostShare);
+    spare_ = (spare_ + now_spare) / 2;
+  }
+  idle_at_ = now;
+  idle_ = idle;
+  compressing_ = {};
+}
+
+Effort CompressionChoice::limit(Effort effort) {
+  if (misses_ < kMisses || effort == Effort::kZerosOnly) return effort;
+  if (skipped_++ < std::min(misses_ / 2, kMaxSkipped)) return Effort::kZerosOnly;
+  skipped_ = 0;
+  return std::min(effort, Effort::kFast);
+}
+
+}  // namespace p2p::net
