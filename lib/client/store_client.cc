@@ -155,9 +155,14 @@ Result<Link> link_of(const Client& agent, const std::string& content) {
   return agent.ask_for<Link>(agent::LinkRequest{content}, "link");
 }
 
-Status copy_to_store(const Client& agent, const ContentId& id) {
-  P2P_TRY(agent.ask(agent::CopyInRequest{id.hex(), engine::kOperator}));
-  return {};
+Result<std::unique_ptr<Connection>> start_copy_to_store(net::Loop& loop, const Client& agent,
+                                                        const ContentId& id,
+                                                        std::function<void(const Status&)> done) {
+  return agent.start(loop, agent::CopyInRequest{id.hex(), engine::kOperator},
+                     [done = std::move(done)](const Result<nlohmann::json>& event) {
+                       if (!event) return done(as_lost_agent(event.error()));
+                       if (agent::name_of_event(*event) == "done") done({});
+                     });
 }
 
 Result<std::uint64_t> remove_unused(const Client& agent) {

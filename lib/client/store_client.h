@@ -32,7 +32,10 @@ Result<agent::Verified> verify_stored(const Client& agent, const std::string& co
                                       double timeout_seconds);
 
 // Has the agent copy a seeded path into its store, and serve that copy.
-Status copy_to_store(const Client& agent, const ContentId& id);
+// It does not block, and goes on if the connection is closed.
+Result<std::unique_ptr<Connection>> start_copy_to_store(net::Loop& loop, const Client& agent,
+                                                        const ContentId& id,
+                                                        std::function<void(const Status&)> done);
 // True if the store is on that device, and `bytes` will be free there once the evictions have
 // finished. Blocks; for any thread.
 bool request_space(const Client& client, std::uint64_t device, std::uint64_t bytes);

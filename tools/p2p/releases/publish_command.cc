@@ -307,8 +307,9 @@ Result<int> seed_and_publish(const PublishOptions& options,
   // The replicas of an earlier release of these bytes are withdrawn with the last such release.
   next.has_copies |= listed != nullptr && listed->has_copies;
   client::SeedRun& run = *seeding->run;
-  if (const Status kept = references.keep_next(link.content, how.paths.front()); !kept)
+  if (const Status kept = references.keep_next(link.content); !kept)
     return run.explain(kept.error());
+  if (agent && !how.wants_copies()) plan.to_store = {*agent, how.paths.front()};
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
 
   if ((run.agent() && !passes_limits_to_agent(how)) || options.seed.wants_copies()) {

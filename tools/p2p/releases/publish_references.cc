@@ -185,19 +185,10 @@ bool NameReferences::is_lost(const ContentId& content) const {
   return request != own.end() && request->second.row.complete + request->second.row.down == 0;
 }
 
-// The next build usually overwrites the path, and this release must then still be fetchable.
-Status NameReferences::keep_next(const ContentId& content, const std::string& path) {
+Status NameReferences::keep_next(const ContentId& content) {
   rules_.next = content;
   if (!agent_ || rules_.wants_copies) return {};
-  const Status copied = client::copy_to_store(*agent_, content);
-  if (!copied && copied.error().code == ErrorCode::kInterrupted) return copied;
   P2P_TRY(client::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
-  if (copied)
-    net::log_info("the agent seeds a copy of " + path + " from its store");
-  else
-    net::log_warn("the agent seeds ", path,
-                  " in place, so changing it breaks the release; copying it to the store failed: ",
-                  copied.error().message);
   return {};
 }
 

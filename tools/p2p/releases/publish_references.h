@@ -21,8 +21,8 @@ class NameReferences {
   // Requests the replicas of the release that `change` is about to publish, and withdraws older
   // ones if their space is needed. Then stops the seeding.
   Status replicate(const Seeding& seeding, const ListChange& change);
-  // Call it once that release is seeded. Unless it has replicas, the agent keeps the path.
-  Status keep_next(const ContentId& content, const std::string& path);
+  // Call it once that release is seeded. Unless it has replicas, the agent pins it.
+  Status keep_next(const ContentId& content);
 
   // Call one of these two at the end. They log their failures.
   // After the name was changed: ends the references of releases that are no longer needed.

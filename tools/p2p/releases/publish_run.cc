@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
+#include "client/store_client.h"
 #include "net/log.h"
 #include "release/known_names.h"
 #include "tools/p2p/json_output.h"
@@ -55,11 +56,37 @@ PublishRun::PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPl
       deadline_timer_(loop, [this] { end(display_->finish()); }) {
   job_ = publisher_.start(loop_, plan_.change,
                           [this](const Result<Published>& published) { on_published(published); });
+  if (plan_.to_store) start_copy();
+}
+
+void PublishRun::start_copy() {
+  auto copy =
+      client::start_copy_to_store(loop_, plan_.to_store->agent, plan_.change.release.content,
+                                  std::bind_front(&PublishRun::on_copied, this));
+  if (!copy) return on_copied(copy.error());
+  copy_ = *std::move(copy);
+}
+
+void PublishRun::on_copied(const Status& copied) {
+  const std::string& path = plan_.to_store->path;
+  if (!copied && copied.error().code == ErrorCode::kUnreachable) return end(copied.error());
+  if (copied)
+    net::log_info("the agent seeds a copy of " + path + " from its store");
+  else
+    net::log_warn("the agent seeds ", path,
+                  " in place, so changing it breaks the release; copying it to the store failed: ",
+                  copied.error().message);
+  copy_.reset();
+  if (const auto published = std::exchange(unreported_, std::nullopt)) on_published(*published);
 }
 
 void PublishRun::on_published(const Result<Published>& published) {
   job_.reset();
   if (!published) return end(published.error());
+  if (copy_) {
+    unreported_ = *published;
+    return;
+  }
   const Release release = published->release.value_or(*published->releases.newest());
   if (const Status printed = print_published(release, published->is_repeated); !printed)
     return end(printed.error());
@@ -157,6 +184,7 @@ void PublishRun::sign_outcome() {
 void PublishRun::end(Result<int> result) {
   result_ = std::move(result);
   job_.reset();
+  copy_.reset();
   watch_.reset();
   deadline_timer_.arm(kNever);
   loop_.stop();

@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 
+#include "client/client.h"
 #include "release/name_poller.h"
 #include "release/publisher.h"
 #include "tools/p2p/releases/rollout_wait.h"
@@ -12,11 +13,19 @@
 namespace p2p::cli {
 
 struct PublishPlan {
+  // The next build usually overwrites the path, and this release must then still be fetchable. So
+  // the agent copies it while hosts fetch it, and the link is printed only after that.
+  struct PathToStore {
+    client::Client agent;
+    std::string path;
+  };
+
   ListChange change;
   WaitOptions wait;
   Time started;                // --timeout counts from here
   bool keeps_seeding = false;  // the loop runs on after the record is published
   Tolerance tolerance = {};
+  std::optional<PathToStore> to_store = std::nullopt;
 };
 
 class PublishRun {
@@ -26,6 +35,8 @@ class PublishRun {
   const Result<int>& result() const { return result_; }
 
  private:
+  void start_copy();
+  void on_copied(const Status& copied);
   void on_published(const Result<Published>& published);
   Status print_published(const Release& release, bool is_repeated) const;
   void watch(const Release& release);
@@ -38,6 +49,8 @@ class PublishRun {
   PublishPlan plan_;
   Result<int> result_ =
       interrupted_error("interrupted; `p2p releases` shows whether it was published");
+  std::unique_ptr<client::Connection> copy_;  // until the store has the path
+  std::optional<Published> unreported_;       // waits for `copy_`
   std::shared_ptr<void> job_;
   std::optional<release::RolloutWatch> watch_;
   std::optional<RolloutDisplay> display_;
