@@ -49,7 +49,7 @@ TEST_CASE("the effort falls as the link gets faster, and rises again") {
   const std::size_t connections = GENERATE(1U, 8U);
   for (const auto& [mbit, effort] : {std::pair(20, Effort::kHigh),
                                      {300, Effort::kNormal},
-                                     {600, Effort::kFast},
+                                     {700, Effort::kFast},
                                      {25'000, Effort::kZerosOnly},
                                      {300, Effort::kNormal}}) {
     CAPTURE(mbit, connections);
@@ -67,14 +67,14 @@ TEST_CASE("a busy host compresses only where that takes little of a core") {
 
 TEST_CASE("a slow or throttled compressor lowers the effort only while it is slow") {
   ModelledSender sender;
-  CHECK(sender.run(200 * kMbit, 2, 5) == Effort::kFastest);
+  CHECK(sender.run(200 * kMbit, 2, 6) == Effort::kFastest);
   CHECK(sender.run(200 * kMbit, 2, 100) <= Effort::kFastest);
   CHECK(sender.run(300 * kMbit, 2) == Effort::kNormal);
 }
 
 TEST_CASE("spare CPU between two efforts gives some blocks the higher one") {
   ModelledSender sender;
-  sender.run(300 * kMbit, 2);
+  sender.run(350 * kMbit, 2);
   CHECK(sender.high_blocks > sender.blocks / 4);
   CHECK(sender.high_blocks < sender.blocks * 3 / 4);
 }
@@ -90,7 +90,7 @@ TEST_CASE("a slow connection is compressed beside fast ones") {
 TEST_CASE("one burst does not make a link fast") {
   LinkRate link;
   CHECK(link.on_frame(LinkRate::kSampleBytes, {}, Time()));
-  CHECK(link.bytes_per_second() == Approx(LinkRate::kFirstRate * LinkRate::kMaxRise));
+  CHECK(link.bytes_per_second() == Approx(LinkRate::kFirstRate * 1.5).epsilon(0.001));
 }
 
 TEST_CASE("ever fewer blocks are tried while none shrinks") {

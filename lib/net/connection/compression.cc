@@ -14,6 +14,8 @@ namespace {
 
 // zstd's level for each Effort after the first.
 constexpr std::array kLevels = {-2, 1, 4, 6};
+// With a prefix, level 4 takes three times as long, to save 4 %.
+constexpr int kPrefixLevel = 3;
 // A part's window extends this far beyond its place in a long prefix.
 constexpr std::uint64_t kWindowMarginBytes = kPartBytes;
 constexpr std::array<std::uint8_t, 4> kZstdMagic = {0x28, 0xb5, 0x2f, 0xfd};
@@ -21,6 +23,8 @@ constexpr std::array<std::uint8_t, 4> kZstdMagic = {0x28, 0xb5, 0x2f, 0xfd};
 constexpr std::uint32_t kZeroStepBytes = 1024;
 // Fewer zeros than one in this many bytes of a part are not worth the copies at both ends.
 constexpr std::uint32_t kZeroShare = 32;
+
+int level_of(Effort effort) { return kLevels.at(static_cast<std::size_t>(effort) - 1); }
 
 struct Free {
   void operator()(ZSTD_CCtx* context) const { ZSTD_freeCCtx(context); }
@@ -92,12 +96,11 @@ std::size_t write_sparse_frame(ByteView part, std::span<const ByteRange> zeros, 
 }
 
 // Returns 0 unless the frame fits into `to`.
-std::size_t write_zstd_frame(ByteView plain, MutableBytes to, Effort effort, ByteView prefix = {}) {
+std::size_t write_zstd_frame(ByteView plain, MutableBytes to, int level, ByteView prefix = {}) {
   thread_local const std::unique_ptr<ZSTD_CCtx, Free> context(ZSTD_createCCtx());
   if (!context) return 0;
   ZSTD_CCtx_reset(context.get(), ZSTD_reset_session_and_parameters);
-  ZSTD_CCtx_setParameter(context.get(), ZSTD_c_compressionLevel,
-                         kLevels.at(static_cast<std::size_t>(effort) - 1));
+  ZSTD_CCtx_setParameter(context.get(), ZSTD_c_compressionLevel, level);
   if (!prefix.empty()) {
     ZSTD_CCtx_setParameter(context.get(), ZSTD_c_windowLog,
                            static_cast<int>(std::bit_width(prefix.size() + plain.size())));
@@ -125,7 +128,7 @@ std::size_t write_prefixed_frame(ByteView part, const PrefixUse& prefix, Mutable
   put_u32(&to[8], static_cast<std::uint32_t>(first));
   put_u32(&to[12], static_cast<std::uint32_t>(end - first));
   const std::size_t bytes =
-      write_zstd_frame(part, to.subspan(PrefixedFrame::kHeaderBytes), Effort::kNormal,
+      write_zstd_frame(part, to.subspan(PrefixedFrame::kHeaderBytes), kPrefixLevel,
                        prefix.bytes.subspan(first, end - first));
   return bytes == 0 ? 0 : PrefixedFrame::kHeaderBytes + bytes;
 }
@@ -148,7 +151,7 @@ CompressedPart compress_part(MutableBytes part, Effort effort,
   if (zero_bytes < plain && prefix)
     compressed = write_prefixed_frame(part, *prefix, room);
   else if (zero_bytes < plain && effort != Effort::kZerosOnly)
-    compressed = write_zstd_frame(part, room, effort);
+    compressed = write_zstd_frame(part, room, level_of(effort));
   const bool has_prefix = prefix && compressed > 0;
   if (compressed == 0 && !zeros.empty() && zero_bytes >= plain / kZeroShare)
     compressed = write_sparse_frame(part, zeros, scratch);
@@ -187,7 +190,8 @@ std::size_t compressed_size(Bytes data, const std::optional<PrefixUse>& prefix) 
 bool append_compressed(ByteView plain, Bytes& out) {
   const std::size_t start = out.size();
   out.resize(start + most_compressed(plain.size()));
-  out.resize(start + write_zstd_frame(plain, MutableBytes(out).subspan(start), Effort::kFast));
+  out.resize(start +
+             write_zstd_frame(plain, MutableBytes(out).subspan(start), level_of(Effort::kFast)));
   return out.size() > start;
 }
 

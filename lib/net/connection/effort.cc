@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cmath>
 #include <utility>
 
 namespace p2p::net {
@@ -28,8 +29,8 @@ bool LinkRate::on_frame(std::size_t bytes, Duration busy, Time now) {
 
   const auto sent = static_cast<double>(std::exchange(bytes_, 0));
   const double seconds = to_seconds(std::exchange(busy_, {}));
-  // The last term keeps the rate finite while samples take no time.
-  rate_ = sent / std::max({seconds, sent / (kMaxRise * rate_), sent / 1e11});
+  // The limit keeps the rate finite while samples take no time.
+  rate_ = 1 / std::lerp(1 / rate_, std::max(seconds / sent, 1e-11), kSampleWeight);
   since_ = now;
   return true;
 }
@@ -53,13 +54,14 @@ Effort EffortControl::effort_for(const LinkRate& own) const {
 
 Effort EffortControl::next_effort(const LinkRate& own) {
   const Effort effort = effort_for(own);
-  if (effort != Effort::kNormal) return effort;
+  if (effort == Effort::kZerosOnly || effort == Effort::kHigh) return effort;
 
-  const double plain_rate = link_.bytes_per_second() * ratio_;
-  const double normal = load_of(effort, plain_rate), high = load_of(Effort::kHigh, plain_rate);
-  if ((high_credit_ += (spare_ - normal) / (high - normal)) < 1) return effort;
-  high_credit_ -= 1;
-  return Effort::kHigh;
+  const auto higher = static_cast<Effort>(static_cast<int>(effort) + 1);
+  const double plain_rate = link_.bytes_per_second() * ratio_, load = load_of(effort, plain_rate);
+  credit_ += std::max(spare_ - load, 0.0) / (load_of(higher, plain_rate) - load);
+  if (credit_ < 1) return effort;
+  credit_ -= 1;
+  return higher;
 }
 
 bool EffortControl::takes_prefix(const LinkRate& own) const {

@@ -22,8 +22,9 @@ class LinkRate {
   static constexpr std::size_t kSampleBytes = std::size_t{1024} * 1024;
   static constexpr Duration kSampleTime = std::chrono::milliseconds(32);
   // Needless compression costs milliseconds, and missing it can cost seconds. So a link starts as
-  // a slow one, and a burst through a shaper's bucket does not make it a fast one.
-  static constexpr double kFirstRate = 25e6, kMaxRise = 4;
+  // a slow one. The time per byte is averaged, so a burst into a buffer does not make it a fast
+  // one.
+  static constexpr double kFirstRate = 25e6, kSampleWeight = 1.0 / 3;
 
   double bytes_per_second() const { return rate_; }
   // The link was busy for `busy` with the frame before. Frames of several connections may overlap.
@@ -42,12 +43,12 @@ class LinkRate {
 class EffortControl {
  public:
   // The shares of a core that compression may take: on a busy host, and at most.
-  static constexpr double kLeastShare = 0.1, kMostShare = 0.75;
+  static constexpr double kLeastShare = 0.1, kMostShare = 0.9;
   static constexpr Duration kIdleSampleTime = std::chrono::milliseconds(100);
 
   // `own` is the rate of the connection, whose path may be much slower than the host's link.
   Effort effort_for(const LinkRate& own) const;
-  // The same for the next block, but some blocks get kHigh if the CPU suffices only for some.
+  // The same for the next block, but some blocks get the next effort if the CPU suffices for those.
   Effort next_effort(const LinkRate& own);
   // Whether encoding against a prefix is quicker than sending the plain bytes.
   bool takes_prefix(const LinkRate& own) const;
@@ -70,7 +71,7 @@ class EffortControl {
   double slowness_ = 1;          // of this host, compared with the nominal speeds
   bool has_compressed_ = false;  // in the link's current sample
   double spare_ = kMostShare;    // of a core, including the compressor's own use
-  double high_credit_ = 0;       // in blocks
+  double credit_ = 0;            // blocks that may get the next effort
   std::optional<Time> idle_at_;
   std::optional<Duration> idle_;  // at that time
   Duration compressing_{};        // since then
