@@ -25,6 +25,7 @@
 #include "storage/files/placeholders.h"
 #include "storage/records/suspects.h"
 #include "storage/records/url_copy.h"
+#include "storage/reuse/planner.h"
 #include "storage/scan/scan.h"
 #include "storage/update/target_hashes.h"
 
@@ -35,6 +36,8 @@ namespace fs = std::filesystem;
 
 // The search for moved files lists the whole target again. That pays if this much is missing.
 constexpr std::uint64_t kMinRelistedBytes = std::uint64_t{4} * 1024 * 1024;
+// It also pays if files with new paths, such as renamed bundles, have this much for each entry.
+constexpr std::uint64_t kMinNewBytesPerEntry = 1024;
 
 // `files` needs only its root and entries.
 Result<std::vector<OldSource>> open_as_older(Manifest files, const fs::path& target) {
@@ -847,8 +850,14 @@ OpenOldSources UpdatePlan::older_version(const Bitfield& missing, bool with_kept
 
   const ByteRuns missing_runs = runs_of_chunks(layout_, missing);
   const std::vector<std::uint64_t> starts = entry_offsets(*manifest_);
-  const bool relists = with_kept || manifest_->root == Manifest::Root::kFile ||
-                       bytes_of_runs(missing_runs) >= kMinRelistedBytes;
+  std::uint64_t new_bytes = 0;
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (entries_[i].status.st_mode == 0 && part_.chosen[i])
+      new_bytes += manifest_->entries[i].size_bytes;
+  const bool relists =
+      with_kept || manifest_->root == Manifest::Root::kFile ||
+      bytes_of_runs(missing_runs) >= kMinRelistedBytes ||
+      new_bytes >= std::max(kMinMissingBytes, entries_.size() * kMinNewBytesPerEntry);
   std::vector<std::string> kept;  // sorted
   Manifest others{Manifest::Root::kFolder, "older"};
   for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i) {

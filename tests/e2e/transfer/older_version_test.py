@@ -136,7 +136,7 @@ class Seeds(Updates):
 
 
 class Shapes(Updates):
-    def assert_insertion_is_cheap(self, unchanged):
+    def assert_insertion(self, unchanged, shares):
         """Inserts 1 MiB near the start of a single file. So many bytes after the insertion are the same in both versions."""
         at, old, new = 100_000, compiled("image", 8 * MIB, 1), compiled("image", 8 * MIB, 2)
         self.old = self.write("image-1", old)
@@ -144,13 +144,13 @@ class Shapes(Updates):
         for number, flags in enumerate(((), ("--chunk-size", "4MiB"))):
             with self.subTest(flags=flags):
                 link = self.send(self.publisher, "seed", self.new, "--from", self.old, *flags)
-                self.assert_update(self.receiver(f"receiver{number}"), link, self.publisher, way="--update")
+                self.assert_update(self.receiver(f"receiver{number}"), link, self.publisher, shares, "--update")
 
-    def test_an_insertion_before_an_unchanged_run(self):
-        self.assert_insertion_is_cheap(unchanged=512 * KIB)
+    def test_an_unchanged_run_shows_where_the_older_data_has_moved(self):
+        self.assert_insertion(512 * KIB, (0.01, 0.2))
 
-    def test_an_insertion_in_a_file_that_has_changed_throughout(self):
-        self.assert_insertion_is_cheap(unchanged=0)
+    def test_a_misplaced_prefix_costs_no_more_than_compression(self):
+        self.assert_insertion(0, (0.01, 0.45))
 
     def test_files_are_paired_across_versions_and_hashes_in_their_names(self):
         # The sizes change too, since files of equal size are paired whatever their names.
