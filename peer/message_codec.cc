@@ -230,24 +230,24 @@ void fields_of(auto& fields, Is<Heartbeat> auto& heartbeat) {
 }
 
 void offers_field(auto& fields, auto& offers, std::size_t most) {
-  const auto piece_fields = [&](auto& piece) {
-    fields.number(piece.entry, kMaxEntries - 1, "entry");
-    fields.numbers("block", piece.first_block, piece.blocks);
-    fields.check(piece.blocks > 0, "blocks", "none");
+  const auto span_fields = [&](auto& span) {
+    fields.number(span.entry, kMaxEntries - 1, "entry");
+    fields.numbers("block", span.first_block, span.blocks);
+    fields.check(span.blocks > 0, "blocks", "none");
   };
-  std::size_t pieces = 0;
+  std::size_t spans = 0;
   const auto offer_fields = [&](auto& offer) {
     chunk_field(fields, offer.chunk);
     fields.numbers("tag", offer.tag);
-    fields.list(offer.pieces, kMaxPiecesInMessage - pieces, "pieces", piece_fields, 3);
-    fields.check(!offer.pieces.empty(), "pieces", "none");
-    pieces += offer.pieces.size();
+    fields.list(offer.spans, kMaxSpansInMessage - spans, "spans", span_fields, 3);
+    fields.check(!offer.spans.empty(), "spans", "none");
+    spans += offer.spans.size();
   };
   fields.list(offers, most, "offers", offer_fields, 3);
 }
 
 void fields_of(auto& fields, Is<Prefixes> auto& prefixes) {
-  offers_field(fields, prefixes.offers, kMaxPiecesInMessage);
+  offers_field(fields, prefixes.offers, kMaxSpansInMessage);
 }
 
 void fields_of(auto& fields, Is<PrefixProbe> auto& probe) {

@@ -38,7 +38,7 @@ inline constexpr std::size_t kMaxRangesInPartial = 4096;  // and so many chunks
 // Of all that a side has told to another; more is a violation.
 inline constexpr std::size_t kMaxRangesTold = 262'144;
 static_assert(kMaxRanges < kMaxRangesTold);
-inline constexpr std::size_t kMaxPiecesInMessage = 4096;  // of prefixes
+inline constexpr std::size_t kMaxSpansInMessage = 4096;  // of prefixes
 inline constexpr std::size_t kMaxProbedPrefixes = 8;
 // Requests one side may have unanswered with the other; more is a violation.
 inline constexpr std::size_t kMaxQueuedRequests = 256;

@@ -21,19 +21,19 @@ inline constexpr std::uint32_t kPrefixBlockBytes = 16 * 1024;
 inline constexpr std::uint32_t kMinPrefixFileBytes = 2048;
 // The limit for all offers on one connection, which must fit into its send queue. Chunks beyond it
 // get no prefix.
-inline constexpr std::size_t kMaxPrefixPieces = 32'768;
+inline constexpr std::size_t kMaxPrefixSpans = 32'768;
 
 // Consecutive blocks of the older file that is the predecessor of a manifest's entry.
-struct PrefixPiece {
+struct PrefixSpan {
   std::uint32_t entry = 0, first_block = 0, blocks = 1;
-  bool operator==(const PrefixPiece&) const = default;
+  bool operator==(const PrefixSpan&) const = default;
 };
 
-// A receiver's prefix for one chunk: the bytes of the pieces, in their order.
+// A receiver's prefix for one chunk: the bytes of the spans, in their order.
 struct PrefixOffer {
   ChunkIndex chunk = 0;
   std::uint64_t tag = 0;  // see PrefixKey
-  std::vector<PrefixPiece> pieces = {};
+  std::vector<PrefixSpan> spans = {};
   bool operator==(const PrefixOffer&) const = default;
 };
 
@@ -46,13 +46,13 @@ inline std::uint64_t prefix_blocks_of(std::uint64_t file_bytes) {
   return std::max<std::uint64_t>(file_bytes / kPrefixBlockBytes, 1);
 }
 
-// Returns the piece's bytes within a file of this size, or nothing if the file lacks a block.
-inline std::optional<ByteRun> run_of_piece(const PrefixPiece& piece, std::uint64_t file_bytes) {
+// Returns the span's bytes within a file of this size, or nothing if the file lacks a block.
+inline std::optional<ByteRun> run_of_span(const PrefixSpan& span, std::uint64_t file_bytes) {
   const std::uint64_t blocks = prefix_blocks_of(file_bytes),
-                      end = std::uint64_t{piece.first_block} + piece.blocks;
-  if (piece.blocks == 0 || end > blocks) return std::nullopt;
+                      end = std::uint64_t{span.first_block} + span.blocks;
+  if (span.blocks == 0 || end > blocks) return std::nullopt;
 
-  const std::uint64_t offset = std::uint64_t{piece.first_block} * kPrefixBlockBytes;
+  const std::uint64_t offset = std::uint64_t{span.first_block} * kPrefixBlockBytes;
   return ByteRun{offset, (end == blocks ? file_bytes : end * kPrefixBlockBytes) - offset};
 }
 

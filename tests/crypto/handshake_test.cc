@@ -254,7 +254,7 @@ TEST_CASE("the messages are on the wire as the format says") {
   REQUIRE(pair.wire.size() == 3);
   const std::size_t key = 32, tag = 16;
   const std::size_t first = key + 16 + tag;
-  const std::size_t abilities = 13;
+  const std::size_t abilities = 14;
   const std::size_t second = key + (key + tag) + available_ciphers().size() + abilities + tag;
   const std::size_t third = (key + tag) + 1 + abilities + tag;
   CHECK(text_of(pair.wire[0]).substr(0, 4) == "p2p1");

@@ -26,8 +26,10 @@ struct ModelledSender {
       idle += std::max(from_seconds(to_seconds(took) * spare) - cpu, Duration(0));
 
       if (effort != Effort::kZerosOnly) control.on_compressed(effort, kBlockBytes, sent, cpu);
-      links[blocks % connections].on_frame(sent, on_link * connections, now);
-      control.on_frame(sent, on_link * connections, now);
+      // Frames overlap only if they wait for the link.
+      const Duration busy = on_link * (on_link > cpu ? connections : 1);
+      links[blocks % connections].on_frame(sent, busy, now);
+      control.on_frame(sent, busy, now);
       if (control.wants_idle_time(now)) control.on_idle_time(idle, now);
     }
     return control.effort_for(links[0]);

@@ -83,9 +83,9 @@ struct Update {
   bool is_encoded_after(const PrefixOffer& offer) {
     return (get_u32(&frame_after(offer)[4]) & kPrefixBit) != 0;
   }
-  PrefixOffer guess(ChunkIndex chunk, std::vector<PrefixPiece> pieces, std::string_view bytes) {
+  PrefixOffer guess(ChunkIndex chunk, std::vector<PrefixSpan> spans, std::string_view bytes) {
     return {chunk, key.own_tag(Use::kOffer, chunk, chunk_digest(bytes_of(bytes))),
-            std::move(pieces)};
+            std::move(spans)};
   }
 };
 
@@ -199,8 +199,8 @@ TEST_CASE("after many wrong guesses, a receiver's offers are ignored") {
 
 TEST_CASE("the offers of a connection have a limit") {
   ReceivedOffers offers;
-  const peer::Prefixes message{{{0, 0, std::vector<PrefixPiece>(peer::kMaxPiecesInMessage)}}};
-  for (std::size_t i = 0; i < kMaxPrefixPieces / peer::kMaxPiecesInMessage; ++i)
+  const peer::Prefixes message{{{0, 0, std::vector<PrefixSpan>(peer::kMaxSpansInMessage)}}};
+  for (std::size_t i = 0; i < kMaxPrefixSpans / peer::kMaxSpansInMessage; ++i)
     REQUIRE(offers.on_prefixes(message));
   CHECK(offers.on_prefixes({{{0, 0, {{}}}}}).error().code == ErrorCode::kLimit);
 }

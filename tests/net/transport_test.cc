@@ -79,14 +79,15 @@ TEST_CASE("a connection ends as lost at the data limit of its sending key") {
   static_assert(kMaxKeyBytes > std::uint64_t{kMaxChunks} * kMaxChunkBytes);
   Pair pair;
   TransportConfig config = Pair::config({});
-  config.max_key_bytes = 1000;
+  config.max_key_bytes = 400;
   Transport client(pair.loop, config,
                    [&](const Event& event) { pair.note(pair.client_events, event); });
   REQUIRE(pair.server.listen(kAnyPort).has_value());
   const ConnectionId id = client.dial(pair.server.local(), pair.psk);
   pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
-  const peer::Message large = peer::Have{std::vector<ChunkIndex>(400, 70'000), 0};
-  client.send(id, large);
+  peer::Have large;  // too varied to compress to the limit
+  for (ChunkIndex i = 0; i < 400; ++i) large.chunks.push_back(i * i * 7919 % kMaxChunks);
+  client.send(id, peer::Message(large));
   pair.run_until([&] { return find<Received>(pair.server_events) != nullptr; });
   client.send(id, peer::Message(peer::Request{5}));
   pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });

@@ -82,9 +82,9 @@ Message random_message(Random& random) {
     case 13: {
       std::vector<PrefixOffer> offers(random.below(kMaxProbedPrefixes + 1));
       for (PrefixOffer& offer : offers) {
-        offer = {number(kMaxChunks), random.next(), std::vector<PrefixPiece>(1 + random.below(9))};
-        for (PrefixPiece& piece : offer.pieces)
-          piece = {number(kMaxEntries), number(UINT32_MAX), 1 + number(UINT32_MAX)};
+        offer = {number(kMaxChunks), random.next(), std::vector<PrefixSpan>(1 + random.below(9))};
+        for (PrefixSpan& span : offer.spans)
+          span = {number(kMaxEntries), number(UINT32_MAX), 1 + number(UINT32_MAX)};
       }
       if (random.chance(0.3)) return PrefixProbe{offers};
       return Prefixes{offers};

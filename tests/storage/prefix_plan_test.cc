@@ -113,8 +113,8 @@ TEST_CASE("a prefix has whole blocks within its limit, whatever is known") {
     for (const PrefixPlan::Chunk& chunk : update.plan.chunks()) {
       REQUIRE(update.plan.load(chunk.chunk).value().size() <=
               max_prefix_bytes(update.next.data->layout()));
-      for (const PrefixPiece& piece : chunk.pieces)
-        REQUIRE(run_of_piece(piece, before[piece.entry].second.size()).value().bytes >=
+      for (const PrefixSpan& span : chunk.spans)
+        REQUIRE(run_of_span(span, before[span.entry].second.size()).value().bytes >=
                 kMinPrefixFileBytes);
     }
   }

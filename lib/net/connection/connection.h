@@ -38,7 +38,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   void dial();
 
   void attach(std::shared_ptr<const ContentIo> io) { io_ = std::move(io); }
-  void send(const WireMessage& message);
+  void send(const WireMessage& message, bool may_compress = true);
   void send_manifest_part(std::uint32_t offset);
   void send_outline_part(std::uint32_t offset, const Bytes& encoded);
   void drop_chunk(ChunkIndex chunk) { inbox_.drop(chunk); }
@@ -121,7 +121,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
 
   // Writing.
   void write(ByteView plain);  // of the handshake; messages and chunks go through the outbox
-  void queue(const WireMessage& message);
+  void queue(const WireMessage& message, bool may_compress = true);
   bool within_budget();
   void read_ahead();
   // A block that was read for the outbox; `packed` is empty where it is sent as it is.
@@ -206,6 +206,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   LinkRate link_;
   std::optional<Time> last_data_frame_;
   CompressionChoice pack_choice_;
+  std::uint64_t manifest_sent_ = 0;  // the end of the furthest part
   ReceiverLoad load_;
   Overloaded peer_load_;
   PathWatch path_;

@@ -35,10 +35,10 @@ void fill_in_hashes(peer::ManifestPart& part, const ContentIo& io) {
 
 }  // namespace
 
-void Connection::send(const WireMessage& message) {
+void Connection::send(const WireMessage& message, bool may_compress) {
   if (closed_ || finishing_ || !session_) return;
   note_outgoing(message);
-  queue(message);
+  queue(message, may_compress);
   // Only what the socket does not take is held against the budget.
   if (outbox_.message_bytes() >= kGatheredBytes) pump();
   if (closed_ || !within_budget() || std::exchange(pumps_soon_, true)) return;
@@ -52,8 +52,8 @@ void Connection::send(const WireMessage& message) {
 
 // A message of another family may hold both a secret and a stranger's text, so its compressed size
 // could reveal the secret.
-void Connection::queue(const WireMessage& message) {
-  outbox_.push_message(message, family_of(message) == Family::kSwarm &&
+void Connection::queue(const WireMessage& message, bool may_compress) {
+  outbox_.push_message(message, may_compress && family_of(message) == Family::kSwarm &&
                                     session_->abilities.has(Ability::kPrefixes) &&
                                     lane_.effort().effort_for(link_) != Effort::kZerosOnly);
 }
@@ -62,7 +62,10 @@ void Connection::send_manifest_part(std::uint32_t offset) {
   auto part =
       part_of<peer::ManifestPart>(io_->encoded_manifest, offset, peer::kMaxManifestPartBytes);
   if (io_->proofs && io_->manifest->root == Manifest::Root::kFolder) fill_in_hashes(part, *io_);
-  send(peer::Message(std::move(part)));
+  // A repeated part is sent plain, so that a flood of requests fills the send queue and is cut off.
+  const bool is_new = offset >= manifest_sent_;
+  if (is_new) manifest_sent_ = offset + part.data.size();
+  send(peer::Message(std::move(part)), is_new);
 }
 
 void Connection::send_outline_part(std::uint32_t offset, const Bytes& encoded) {

@@ -12,8 +12,8 @@ namespace {
 constexpr std::array kNominalSpeeds = {450e6, 340e6, 240e6, 100e6};
 // The averages follow about this many bytes.
 constexpr double kAveragedBytes = 4 << 20;
-// Compression takes this much less than the CPU that is spare, so it backs off when none is left.
-constexpr double kIdleMargin = 0.05;
+// With a smaller share of one core idle, other programs wait for the CPU, so compression backs off.
+constexpr double kLeastIdle = 0.05;
 
 double nominal_speed(Effort effort) {
   return kNominalSpeeds.at(static_cast<std::size_t>(effort) - 1);
@@ -87,10 +87,12 @@ void EffortControl::on_compressed(Effort effort, std::size_t plain_bytes,
 
 void EffortControl::on_idle_time(std::optional<Duration> idle, Time now) {
   if (idle && idle_ && idle_at_) {
-    const double cores = to_seconds(*idle - *idle_ + compressing_) / to_seconds(now - *idle_at_);
+    const double seconds = to_seconds(now - *idle_at_),
+                 unused = to_seconds(*idle - *idle_) / seconds,
+                 own = to_seconds(compressing_) / seconds;
+    const double cores = unused < kLeastIdle ? std::min(own, spare_) / 2 : unused + own;
     // Half of the last value remains, so that a short burst of other work changes little.
-    const double now_spare = std::clamp(cores - kIdleMargin, 0.0, kMostShare);
-    spare_ = (spare_ + now_spare) / 2;
+    spare_ = (spare_ + std::min(cores, kMostShare)) / 2;
   }
   idle_at_ = now;
   idle_ = idle;

@@ -7,16 +7,16 @@ namespace p2p::net {
 std::vector<peer::Prefixes> SentOffers::before_request(ChunkIndex chunk, const PrefixPlan& plan,
                                                        const PrefixKey& key) {
   std::vector<peer::Prefixes> messages;
-  std::size_t pieces = 0;  // in the last message
+  std::size_t spans = 0;  // in the last message
   const auto add = [&](const PrefixPlan::Chunk& planned) {
-    if (plan.is_stored(planned) || planned.pieces.size() > peer::kMaxPiecesInMessage ||
+    if (plan.is_stored(planned) || planned.spans.size() > peer::kMaxSpansInMessage ||
         !is_used_.try_emplace(planned.chunk, false).second)
       return;
-    if (messages.empty() || pieces + planned.pieces.size() > peer::kMaxPiecesInMessage) {
+    if (messages.empty() || spans + planned.spans.size() > peer::kMaxSpansInMessage) {
       messages.emplace_back();
-      pieces = 0;
+      spans = 0;
     }
-    pieces += planned.pieces.size();
+    spans += planned.spans.size();
     messages.back().offers.push_back(PrefixPlan::offer(planned, key));
   };
 
@@ -61,7 +61,7 @@ std::optional<PrefixUse> SendingPrefix::for_block(std::uint32_t offset) {
 Status ReceivedOffers::on_prefixes(peer::Prefixes prefixes) {
   if (prefixes.offers.empty()) offers_.clear();
   for (PrefixOffer& offer : prefixes.offers) {
-    if ((pieces_ += offer.pieces.size()) > kMaxPrefixPieces)
+    if ((spans_ += offer.spans.size()) > kMaxPrefixSpans)
       return limit_error("offered too many prefixes");
     offers_.insert_or_assign(ChunkIndex{offer.chunk}, std::move(offer));
   }

@@ -68,14 +68,14 @@ class ReceivedOffers {
   // once there are more such than these, and kMismatchesPerMatch for each one that has matched.
   static constexpr std::size_t kMaxMismatches = 32, kMismatchesPerMatch = 4;
 
-  // kLimit above kMaxPrefixPieces in all.
+  // kLimit above kMaxPrefixSpans in all.
   Status on_prefixes(peer::Prefixes prefixes);
   std::optional<PrefixOffer> take(ChunkIndex chunk);
   void on_looked_up(bool has_matched) { ++(has_matched ? matches_ : mismatches_); }
 
  private:
   std::map<ChunkIndex, PrefixOffer> offers_;
-  std::size_t pieces_ = 0, matches_ = 0, mismatches_ = 0;
+  std::size_t spans_ = 0, matches_ = 0, mismatches_ = 0;
 };
 
 }  // namespace p2p::net

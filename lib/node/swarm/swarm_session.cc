@@ -384,7 +384,7 @@ void SwarmSession::probe_prefixes(const PrefixPlan& plan) {
     return outline_handlers_.on_verdict(false);
 
   outline_fetch_->probe(
-      {plan.sample(peer::kMaxProbedPrefixes, peer::kMaxPiecesInMessage, opened->prefix_key)},
+      {plan.sample(peer::kMaxProbedPrefixes, peer::kMaxSpansInMessage, opened->prefix_key)},
       net::Loop::now());
   drain();
 }

@@ -38,13 +38,13 @@ std::shared_ptr<const OlderFiles::Versions> OlderFiles::versions() const {
 }
 
 std::optional<Bytes> OlderFiles::read(const Version& version,
-                                      std::span<const PrefixPiece> pieces) const {
+                                      std::span<const PrefixSpan> spans) const {
   // Small files mostly follow one another, and a read through an agent's socket is a round trip.
   std::vector<ByteRun> runs;
-  for (const PrefixPiece& piece : pieces) {
-    if (piece.entry >= version.predecessors.size()) return std::nullopt;
-    const ByteRun& file = version.predecessors[piece.entry];
-    const auto run = run_of_piece(piece, file.bytes);
+  for (const PrefixSpan& span : spans) {
+    if (span.entry >= version.predecessors.size()) return std::nullopt;
+    const ByteRun& file = version.predecessors[span.entry];
+    const auto run = run_of_span(span, file.bytes);
     if (!run) return std::nullopt;
 
     if (!runs.empty() && runs.back().end() == file.offset + run->offset)
@@ -67,7 +67,7 @@ std::optional<Bytes> OlderFiles::read(const Version& version,
 std::optional<ProvenPrefix> OlderFiles::find(const PrefixOffer& offer, const PrefixKey& key) const {
   const auto opened = versions();
   for (const Version& version : *opened) {
-    auto bytes = read(version, offer.pieces);
+    auto bytes = read(version, offer.spans);
     if (!bytes) continue;
     const Digest digest = chunk_digest(*bytes);
     if (key.peer_tag(PrefixKey::Use::kOffer, offer.chunk, digest) == offer.tag)

@@ -43,8 +43,8 @@ class OlderFiles {
 
   // The rest blocks.
   std::shared_ptr<const Versions> versions() const;
-  // Nothing if the version lacks a piece or cannot be read, or above max_prefix_bytes().
-  std::optional<Bytes> read(const Version& version, std::span<const PrefixPiece> pieces) const;
+  // Nothing if the version lacks a span or cannot be read, or above max_prefix_bytes().
+  std::optional<Bytes> read(const Version& version, std::span<const PrefixSpan> spans) const;
   // Returns the offered prefix if a version has the bytes that the offer's tag proves.
   std::optional<ProvenPrefix> find(const PrefixOffer& offer, const PrefixKey& key) const;
 

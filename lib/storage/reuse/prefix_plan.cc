@@ -84,7 +84,7 @@ struct Draft {
   std::uint64_t bytes = 0;
 };
 
-// Chooses the pieces of each chunk. No I/O.
+// Chooses the spans of each chunk. No I/O.
 class Drafter {
  public:
   Drafter(const PrefixPlan::Job& job, const OlderFiles::Versions& versions)
@@ -119,38 +119,38 @@ class Drafter {
       for (std::uint64_t at = std::max(run.offset, file.offset), bytes = 0; at < end; at += bytes) {
         bytes = std::min(end - at, layout_.left_in_chunk(at));
         const auto [first, last] = alignment.blocks_for({at - file.offset, bytes});
-        const PrefixPiece piece{entry, static_cast<std::uint32_t>(first),
-                                static_cast<std::uint32_t>(last - first)};
-        if (piece.blocks > 0) add_piece({at, bytes}, number, piece, old.bytes);
+        const PrefixSpan span{entry, static_cast<std::uint32_t>(first),
+                              static_cast<std::uint32_t>(last - first)};
+        if (span.blocks > 0) add_span({at, bytes}, number, span, old.bytes);
       }
     }
   }
 
-  void add_piece(const ByteRun& covered, std::size_t version, PrefixPiece piece,
-                 std::uint64_t old_bytes) {
-    if (pieces_ == kMaxPrefixPieces) return;
+  void add_span(const ByteRun& covered, std::size_t version, PrefixSpan span,
+                std::uint64_t old_bytes) {
+    if (spans_ == kMaxPrefixSpans) return;
     const ChunkIndex chunk = layout_.chunk_at(covered.offset);
     if (drafts_.empty() || drafts_.back().chunk.chunk != chunk)
       drafts_.push_back({{chunk, version}});
     Draft& draft = drafts_.back();
     if (draft.chunk.version != version) return;
 
-    std::vector<PrefixPiece>& pieces = draft.chunk.pieces;
-    const bool continues = !pieces.empty() && pieces.back().entry == piece.entry &&
-                           piece.first_block >= pieces.back().first_block &&
-                           piece.first_block <= pieces.back().first_block + pieces.back().blocks;
+    std::vector<PrefixSpan>& spans = draft.chunk.spans;
+    const bool continues = !spans.empty() && spans.back().entry == span.entry &&
+                           span.first_block >= spans.back().first_block &&
+                           span.first_block <= spans.back().first_block + spans.back().blocks;
     std::uint64_t bytes = draft.bytes;
     if (continues) {
-      const PrefixPiece& last = pieces.back();
-      bytes -= run_of_piece(last, old_bytes)->bytes;
-      piece = {piece.entry, last.first_block,
-               std::max(last.blocks, piece.first_block + piece.blocks - last.first_block)};
+      const PrefixSpan& last = spans.back();
+      bytes -= run_of_span(last, old_bytes)->bytes;
+      span = {span.entry, last.first_block,
+              std::max(last.blocks, span.first_block + span.blocks - last.first_block)};
     }
-    bytes += run_of_piece(piece, old_bytes)->bytes;
+    bytes += run_of_span(span, old_bytes)->bytes;
     if (bytes > max_prefix_bytes(layout_)) return;
 
-    (continues ? pieces.back() : pieces.emplace_back()) = piece;
-    pieces_ += continues ? 0 : 1;
+    (continues ? spans.back() : spans.emplace_back()) = span;
+    spans_ += continues ? 0 : 1;
     draft.bytes = bytes;
     draft.covered.push_back(covered);
   }
@@ -160,18 +160,18 @@ class Drafter {
   const Manifest& manifest_ = job_.older->manifest();
   const Layout layout_ = manifest_.layout();
   std::vector<Draft> drafts_;
-  std::size_t pieces_ = 0;
+  std::size_t spans_ = 0;
 };
 
-ByteRun old_run_of(const OlderFiles::Version& version, const PrefixPiece& piece) {
-  const ByteRun& file = version.predecessors[piece.entry];
-  const ByteRun run = *run_of_piece(piece, file.bytes);
+ByteRun old_run_of(const OlderFiles::Version& version, const PrefixSpan& span) {
+  const ByteRun& file = version.predecessors[span.entry];
+  const ByteRun run = *run_of_span(span, file.bytes);
   return {file.offset + run.offset, run.bytes};
 }
 
 bool is_compressible(const PrefixPlan::Job& job, const OlderFiles::Version& version,
-                     const std::vector<PrefixPiece>& pieces) {
-  const ByteRun run = old_run_of(version, std::ranges::max(pieces, {}, &PrefixPiece::blocks));
+                     const std::vector<PrefixSpan>& spans) {
+  const ByteRun run = old_run_of(version, std::ranges::max(spans, {}, &PrefixSpan::blocks));
   Bytes sample(std::min(run.bytes, kCompressedSampleBytes));
   const std::size_t plain = sample.size();
   return read_run(version.old.layout, *version.old.reader, run.offset + (run.bytes - plain) / 2,
@@ -189,8 +189,8 @@ PrefixPlan::PrefixPlan(const Job& job) : older_(job.older) {
   for_each_index(job.hashing.threads, drafts.size(), [&](std::size_t i) {
     Chunk& chunk = drafts[i].chunk;
     const OlderFiles::Version& version = (*versions)[chunk.version];
-    if (!chunk.pieces.empty() && is_compressible(job, version, chunk.pieces))
-      if (const auto bytes = older_->read(version, chunk.pieces))
+    if (!chunk.spans.empty() && is_compressible(job, version, chunk.spans))
+      if (const auto bytes = older_->read(version, chunk.spans))
         chunk.digest = chunk_digest(*bytes);
     return !job.hashing.stop.stop_requested();
   });
@@ -208,14 +208,14 @@ const PrefixPlan::Chunk* PrefixPlan::find(ChunkIndex chunk) const {
   return found != chunks_.end() && found->chunk == chunk ? &*found : nullptr;
 }
 
-std::vector<PrefixOffer> PrefixPlan::sample(std::size_t most_chunks, std::size_t most_pieces,
+std::vector<PrefixOffer> PrefixPlan::sample(std::size_t most_chunks, std::size_t most_spans,
                                             const PrefixKey& key) const {
   std::vector<PrefixOffer> offers;
   const std::size_t count = std::min(most_chunks, chunks_.size());
   for (std::size_t i = 0; i < count; ++i) {
     const Chunk& chunk = chunks_[(2 * i + 1) * chunks_.size() / (2 * count)];
-    if (chunk.pieces.size() > most_pieces) continue;
-    most_pieces -= chunk.pieces.size();
+    if (chunk.spans.size() > most_spans) continue;
+    most_spans -= chunk.spans.size();
     offers.push_back(offer(chunk, key));
   }
   return offers;
@@ -229,7 +229,7 @@ ByteRuns PrefixPlan::used_of(std::uint32_t source) const {
   std::vector<ByteRun> used;
   for (const Chunk& chunk : chunks_)
     if (&(*versions)[chunk.version] == &*version)
-      for (const PrefixPiece& piece : chunk.pieces) used.push_back(old_run_of(*version, piece));
+      for (const PrefixSpan& span : chunk.spans) used.push_back(old_run_of(*version, span));
   const std::uint64_t total = version->old.layout.total_bytes;
   return runs_outside(runs_outside(std::move(used), total), total);
 }
@@ -240,7 +240,7 @@ std::optional<Bytes> PrefixPlan::load(ChunkIndex chunk) const {
   if (planned == nullptr || planned->version >= versions->size()) return std::nullopt;
 
   // The sender has proved to know only the offered bytes, and must not get at others.
-  auto bytes = older_->read((*versions)[planned->version], planned->pieces);
+  auto bytes = older_->read((*versions)[planned->version], planned->spans);
   return bytes && chunk_digest(*bytes) == planned->digest ? std::move(bytes) : std::nullopt;
 }
 

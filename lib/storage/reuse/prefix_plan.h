@@ -23,7 +23,7 @@ class PrefixPlan {
   struct Chunk {
     ChunkIndex chunk = 0;
     std::size_t version = 0;
-    std::vector<PrefixPiece> pieces = {};
+    std::vector<PrefixSpan> spans = {};
     Digest digest = {};
   };
   struct Job {
@@ -43,10 +43,10 @@ class PrefixPlan {
   const Chunk* find(ChunkIndex chunk) const;
   static PrefixOffer offer(const Chunk& chunk, const PrefixKey& key) {
     return {chunk.chunk, key.own_tag(PrefixKey::Use::kOffer, chunk.chunk, chunk.digest),
-            chunk.pieces};
+            chunk.spans};
   }
   // Offers for evenly spaced chunks, within both limits.
-  std::vector<PrefixOffer> sample(std::size_t most_chunks, std::size_t most_pieces,
+  std::vector<PrefixOffer> sample(std::size_t most_chunks, std::size_t most_spans,
                                   const PrefixKey& key) const;
   // The missing bytes that have a prefix.
   const ByteRuns& covered() const { return covered_; }

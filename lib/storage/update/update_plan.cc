@@ -45,6 +45,8 @@ Result<std::vector<OldSource>> open_as_older(Manifest files, const fs::path& tar
   for (const Entry& entry : files.entries)
     if ((bytes += entry.size_bytes) > kMaxContentBytes)
       return limit_error(target.string(), " is larger than ", kMaxContentBytes, " bytes");
+  if (bytes == 0) return std::vector<OldSource>();
+
   files.chunk_bytes = pick_chunk_bytes(bytes);
   if (files.root == Manifest::Root::kFolder)
     files.cuts = cut_at_files(files.entries, files.chunk_bytes);
@@ -52,6 +54,8 @@ Result<std::vector<OldSource>> open_as_older(Manifest files, const fs::path& tar
 
   const auto listing = std::make_shared<const Manifest>(std::move(files));
   P2P_ASSIGN(auto opened, FileSet::open(listing, target, FileSet::Mode::kRead));
+  opened
+      ->keep_no_descriptors();  // libfuse would delete an open file even if its replacement failed
   return std::vector{OldSource{listing->layout(), std::move(opened), listing}};
 }
 
@@ -844,9 +848,11 @@ std::optional<ProvenRanges> UpdatePlan::proven_ranges() const {
 }
 
 OpenOldSources UpdatePlan::older_version(const Bitfield& missing, bool with_kept) const {
-  if (!root_ || (!with_kept && missing.none()) ||
-      std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
-    return nullptr;
+  // Files that are to be deleted may all have been renamed.
+  const bool has_older =
+      (placement_.deletes && !is_top_file()) ||
+      std::ranges::any_of(entries_, [](const Found& each) { return each.status.st_mode != 0; });
+  if (!root_ || !has_older || (!with_kept && missing.none())) return nullptr;
 
   const ByteRuns missing_runs = runs_of_chunks(layout_, missing);
   const std::vector<std::uint64_t> starts = entry_offsets(*manifest_);

@@ -40,8 +40,8 @@ class Runtimes(Imports):
         self.assertEqual(done.returncode, 0, script + done.stderr)
         return done.stdout.strip()
 
-    def set_up(self, host, registry):
-        self.publisher.run("images", "setup", "--mirror", host.mirror, "--registry", registry)
+    def set_up(self, host, registry, *flags):
+        self.publisher.run("images", "setup", "--mirror", host.mirror, "--registry", registry, *flags)
         self.addCleanup(self.publisher.run, "images", "setup", "--undo")
 
     def test_each_runtime_pulls_what_each_has_saved_after_all_have_restarted(self):
@@ -113,7 +113,7 @@ class Runtimes(Imports):
         for name in (domain, f"a{domain}", f"a.other.localhost:{registry.server_port}", "a.reg.localhost", f"127.0.0.1%23.{domain}"):
             self.assertEqual(request(host.mirror, f"/v2/app/manifests/v1?ns={name}").status, 404, name)
         self.assertEqual(registry.requests, [])
-        self.set_up(host, f"*.{domain},p2p.invalid")
+        self.set_up(host, f"*.{domain},p2p.invalid", "--best-effort")
         self.assertIn(digest(manifest), self.shell(f"ctr content fetch --hosts-dir /etc/containerd/certs.d a.{domain}/app:v1"))
         self.assertRegex(str(host.run("images").out), f"containerd: (set up|uses the mirror).*a.{domain}: up")
 

@@ -53,9 +53,9 @@ class Updates(Hosts):
         host.sender = host.start(*command, "--listen", listen, "--advertise", host.relay.address, *limit, *self.network_flags)
         return host.sender.first_line()
 
-    def start_sending_agent(self, host, *flags):
+    def start_sending_agent(self, host, *flags, limit=LIMIT):
         host.relay, listen = self.counted()
-        return host.start_agent("--advertise", host.relay.address, *LIMIT, *self.network_flags, *flags, listen=listen)
+        return host.start_agent("--advertise", host.relay.address, *limit, *self.network_flags, *flags, listen=listen)
 
     def receiver(self, name="receiver", agent=False):
         """The host has its own copy of the older version at `host.old`."""
@@ -199,6 +199,32 @@ class Fleets(Updates, Cluster):
     def test_a_publisher_encodes_for_a_follower(self, agent):
         self.start_sending_agent(self.publisher)
         self.assert_follower_updates(self.publisher, agent=agent)
+
+    def test_a_download_goes_on_while_publish_moves_the_files_into_the_store(self):
+        sender = self.start_sending_agent(self.publisher, limit=("--up-limit", "2MB"))
+        source = self.random_file("build/data", 4 * MIB).parent
+        expected, host = shutil.copytree(source, self.folder / "expected"), self.host()
+        host.env["P2P_ADVERTISE"] = reserved_address()
+        sender.relay.hold_at(256 * KIB)
+        fetch = host.start("fetch", sender.run("seed", source).first_line(), "-o", host.folder / "got", "-v", *self.key_flags)
+        wait_until(sender.relay.is_holding, "the download has begun", fetch)
+
+        self.publish(source)
+        shutil.rmtree(source)
+        sender.relay.release()
+        self.assert_fetched(fetch, expected, host.folder / "got")
+        self.assertEqual(fetch.error_text().count("connected to peer"), 1, fetch.error_text())
+
+    def test_a_large_release_takes_no_edited_bytes_from_the_last_one(self):
+        """From 16 MiB, a release copies its unchanged chunks during the download."""
+        sender, host = self.start_sending_agent(self.publisher), self.host().start_agent(*self.network_flags)
+        weights = self.random_file("app-1/weights", 17 * MIB)
+        shutil.copy(weights, self.new)
+        host.run("deploy", host.folder / "app", "release", sender.run("seed", self.old).first_line())
+        spoil(host.folder / "app/current/weights", "rotten")
+
+        host.run("deploy", host.folder / "app", "release", sender.run("seed", self.new).first_line())
+        self.assert_files(self.new, host.folder / "app/current")
 
     def test_a_replica_holder_encodes_for_a_publisher_without_the_older_version(self):
         holder = self.start_sending_agent(self.host(), "--replica-space", "20MiB")
