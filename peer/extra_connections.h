@@ -2,7 +2,8 @@
 // Sans-IO.
 //
 // Each is a whole connection, with its own keys and worker thread, and the Swarm treats it as one
-// more neighbour. Only the side that dialled it requests chunks on it. PeerBook never sees it.
+// more neighbour. Only the side that dialled it requests chunks on it. It takes no neighbour's
+// place.
 //
 // Order of calls: on_neighbour() for each first connection. update() as for ConnectionProbe; it
 // returns the changes to make, and on_dialled() follows for each dial. on_closed() ends any of

@@ -14,8 +14,9 @@ constexpr Budget::Config kRequestBudget{32, 8, std::chrono::milliseconds(300)};
 
 }  // namespace
 
-Scheduler::Scheduler()
-    : uploads_(std::make_unique<Budget>(kUploadBudget)),
+Scheduler::Scheduler(const Tuning& tuning)
+    : tuning_(tuning),
+      uploads_(std::make_unique<Budget>(kUploadBudget)),
       requests_(std::make_unique<Budget>(kRequestBudget)) {}
 
 Scheduler::~Scheduler() = default;

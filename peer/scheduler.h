@@ -11,6 +11,7 @@
 #include <optional>
 
 #include "base/time.h"
+#include "peer/tuning.h"
 
 namespace p2p::peer {
 
@@ -22,15 +23,17 @@ using SwarmTag = std::uint64_t;
 
 class Scheduler {
  public:
-  Scheduler();
+  explicit Scheduler(const Tuning& tuning = {});
   ~Scheduler();
 
   std::optional<SwarmTag> poll_woken(Time now);
 
+  const Tuning& tuning() const { return tuning_; }
   Budget& uploads() { return *uploads_; }
   Budget& requests() { return *requests_; }
 
  private:
+  const Tuning tuning_;
   std::unique_ptr<Budget> uploads_, requests_;
 };
 

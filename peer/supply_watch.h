@@ -60,7 +60,8 @@ class SupplyWatch {
   void on_failed(const Endpoint& peer) {
     if (peer == refusal_.peer) refusal_ = {};
   }
-  bool awaits_turn(Time now) const { return now < refusal_.sent_at + turn_wait_; }
+  // The time at which all evidence of a source ends.
+  Time alive_until() const { return std::max(supplied_until(), refusal_.sent_at + turn_wait_); }
 
  private:
   // Heartbeats arrive with jitter.

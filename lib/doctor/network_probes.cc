@@ -309,21 +309,21 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
   handlers.on_problem = [&](const std::string& who, peer::Problem kind, ChunkIndex chunk) {
     if (kind != peer::Problem::kStuck) problem = node::problem_text(who, kind, chunk);
   };
-  node::SessionConfig config{.content = link.content, .psk = link.secret ? *link.secret : keys[0]};
-  config.swarm = swarm_id_of(link.content, config.psk);
+  const Secret& psk = link.secret ? *link.secret : keys[0];
+  node::SessionConfig config{{link.content}, swarm_id_of(link.content, psk), psk};
   config.schedule.max_window_bytes = 1;  // one chunk at a time
   net::TransportConfig transport = node::transport_config({});
   if (!link.secret) transport.accepted_psks = keys.secrets();
   node::Node node(loop.loop(), std::move(transport));
   node::SwarmSession& session = node.host(std::move(config), std::move(handlers)).session();
-  session.add_candidates(peers, true);
+  session.tell(&peer::Session::add_seeders, peers);
 
   const Time deadline = net::Loop::now() + timeout;
   const auto have_all_answered = [&] {
-    return session.peers_met() + session.failures().size() >= peers.size();
+    return session.core().peers_met() + session.failures().size() >= peers.size();
   };
   P2P_TRY(loop.run_until(deadline, [&] {
-    return !encoded.empty() || (have_all_answered() && session.neighbours() == 0);
+    return !encoded.empty() || (have_all_answered() && session.core().neighbours() == 0);
   }));
   if (auto decoded = decode_manifest(encoded)) {
     const auto manifest = std::make_shared<const Manifest>(*std::move(decoded));
@@ -336,7 +336,7 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
       session.start(std::make_shared<net::ContentIo>(net::ContentIo{
                         manifest, manifest->layout(), store, store, std::move(encoded)}),
                     Bitfield(zeros.size()), zeros.none() ? Bitfield() : wanted);
-      const auto has_source = [&] { return session.swarm().has_useful_neighbour(); };
+      const auto has_source = [&] { return session.core().has_useful_neighbour(); };
       P2P_TRY(loop.run_until(
           deadline, [&] { return facts.has_chunk || (have_all_answered() && !has_source()); }));
       if (!facts.has_chunk && !has_source()) facts.failure = problem;

@@ -1,7 +1,7 @@
 find_package(nlohmann_json REQUIRED)
 # The decision to give up on a download, which the simulator runs too.
 add_library(p2p_engine_core STATIC download/peer_search.cc download/stall_detector.cc)
-target_link_libraries(p2p_engine_core PUBLIC p2p_base)
+target_link_libraries(p2p_engine_core PUBLIC p2p_peer)
 
 add_library(p2p_engine STATIC
   access.cc

@@ -83,14 +83,15 @@ node::LinkOwners Network::owners_of(const EntryRecord& record) const {
 }
 
 node::SessionConfig Network::session_config(const EntryRecord& record) const {
-  node::SessionConfig session{record.content, swarm_id_of(record.content, record.psk), record.psk};
+  node::SessionConfig session{
+      {record.content}, swarm_id_of(record.content, record.psk), record.psk};
   const Endpoint& local = node_->transport().local();
   session.listen_port = local.port;
   if (!config_.advertised.empty()) {  // behind a port mapping, others dial the mapped port
     session.listen_port = addresses().front().port;
     session.advertised = node::own_endpoints(config_.advertised, local);
   }
-  session.book.zone = config_.zone;
+  session.zone = config_.zone;
   session.schedule.max_window_bytes = pool_sizes().window_bytes;
   if (record.is_blob()) {
     session.may_read_origin = false;

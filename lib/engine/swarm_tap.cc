@@ -178,12 +178,12 @@ void SwarmTap::join() {
       std::make_shared<net::ContentIo>(net::ContentIo{manifest, layout, window_, window_});
   io->proofs = std::make_shared<ChunkProofs>(table()->content(), layout.chunk_count());
   node::SwarmSession& session = swarm_->session();
-  session.set_manifest_known();
+  session.core().set_manifest_known();
   steer();
   session.start(io, Bitfield(layout.chunk_count()));
 
   // Trackers limit the rate of announces, so a single object gets one only if its sender is slow.
-  session.add_candidates({heard_.sender}, true);
+  session.tell(&peer::Session::add_seeders, std::vector{heard_.sender});
   if (table()->offsets.size() > 1) announce();
 }
 
@@ -194,19 +194,19 @@ void SwarmTap::announce() {
 
 void SwarmTap::steer() {
   swarm_->session().set_limits(limits_);
-  swarm_->session().set_reading(window_->wanted(), true);
+  swarm_->session().tell(&peer::Session::set_reading, window_->wanted(), true);
 }
 
 Duration SwarmTap::timeout() const {
   const node::SwarmSession& session = swarm_->session();
   const bool needs_chunks_now = table()->started != 0 && !waits_for_download_;
-  const bool is_informed = !session.dialing() && !session.peer_samples().empty();
-  const auto is_nowhere = [&](ChunkIndex i) { return session.swarm().next_nowhere(i) == i; };
+  const bool is_informed = !session.core().is_dialling() && !session.peer_samples().empty();
+  const auto is_nowhere = [&](ChunkIndex i) { return session.core().swarm().next_nowhere(i) == i; };
   if (needs_chunks_now && is_informed && std::ranges::all_of(window_->wanted(), is_nowhere))
     return Duration::zero();
 
-  if (session.has_connections() || session.dialing()) return kTapTimeout;
-  const bool is_gone = listing_ == Listing::kAlone && !session.ever_joined();
+  if (session.has_connections() || session.core().is_dialling()) return kTapTimeout;
+  const bool is_gone = listing_ == Listing::kAlone && session.core().peers_met() == 0;
   return is_gone ? Duration::zero() : kLoneTapTimeout;
 }
 
@@ -220,7 +220,8 @@ void SwarmTap::tick() {
   timer_.arm(now + kTapTick);
   if (!has_joined()) return context_.siblings->admit(shared_from_this()) ? join() : void();
 
-  const std::uint64_t before = std::exchange(received_bytes_, swarm_->session().received_bytes());
+  const std::uint64_t before =
+      std::exchange(received_bytes_, swarm_->session().core().received_bytes());
   if (received_bytes_ > before || !is_awaited)
     progressed_ = now;
   else if (now - progressed_ >= timeout())

@@ -39,12 +39,12 @@ std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
 }
 
 bool serves_data(const node::HostedSwarm* swarm) {
-  return swarm != nullptr && swarm->session().running() && !swarm->session().is_unloaded();
+  return swarm != nullptr && swarm->session().core().running() && !swarm->session().is_unloaded();
 }
 
 // A swarm never offers a chunk again that it once found changed.
 bool serves_all(const node::HostedSwarm* swarm) {
-  return serves_data(swarm) && swarm->session().swarm().complete();
+  return serves_data(swarm) && swarm->session().core().swarm().complete();
 }
 
 // They look at the entry later, so a call in unhost() also covers the step that follows it.
@@ -834,7 +834,7 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
   // Peers may be waiting in the swarm of look() or load_list(), or fetching in that of on_moved().
   const bool is_reloaded = stage_.is(Step::kLooking) && swarm_ != nullptr &&
                            (swarm_->session().is_unloaded() || (!download_ && serves_all(swarm_)));
-  if (!is_reloaded && (swarm_ == nullptr || download_ || swarm_->session().running())) {
+  if (!is_reloaded && (swarm_ == nullptr || download_ || swarm_->session().core().running())) {
     unhost();
     host();
   }
@@ -882,7 +882,8 @@ bool Transfer::is_list_idle() const {
 
   // A content with a problem needs its list to recover.
   if (stage_.is(Step::kServing))
-    return entry_.problem.kind == Problem::Kind::kNone && swarm_->session().swarm().complete();
+    return entry_.problem.kind == Problem::Kind::kNone &&
+           swarm_->session().core().swarm().complete();
   if (entry_.is_complete() || entry_.is_repairing) return false;
   return stage_.is(Step::kIdle) || (stage_.is(Step::kServingPart) && !entry_.record.is_blob());
 }
@@ -891,7 +892,7 @@ void Transfer::unload_list() {
   net::log_debug("unloading the file list of ", entry_.title());
   // A download holds the list in many places, and its swarm ends with it.
   if (download_) {
-    Bitfield have = swarm_->session().swarm().have();
+    Bitfield have = swarm_->session().core().swarm().have();
     if (!entry_.is_complete()) have -= zero_chunks(*entry_.manifest);  // they are not stored
     unhost();
     host();

@@ -8,7 +8,7 @@ bool is_needed_by_peers(const Transfer& transfer) {
   const bool is_idle_part = transfer.step() == Step::kIdle && transfer.swarm() != nullptr;
   return (transfer.step() == Step::kServing || transfer.step() == Step::kServingPart ||
           is_idle_part) &&
-         transfer.swarm()->session().swarm().has_incomplete_neighbour();
+         transfer.swarm()->session().core().is_needed();
 }
 
 // Looking does not count: at the start all entries do that, and a new fetch may need their space.
@@ -60,7 +60,7 @@ ContentReport report_of(const Context& context, const Transfer& transfer) {
   report.is_replica = transfer.is_replica() || transfer.consumers().any([](const Consumer& each) {
     return each.request.is_replica;
   });
-  if (transfer.swarm() != nullptr) report.peers = transfer.swarm()->session().neighbours();
+  if (transfer.swarm() != nullptr) report.peers = transfer.swarm()->session().core().neighbours();
   if (entry.is_complete())
     report.bytes_verified = entry.record.bytes;
   else if (transfer.consumers().have().size() > 0)  // else partial_bytes is an estimate

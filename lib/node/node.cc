@@ -33,8 +33,6 @@ void Node::answer_announces(tracker::OwnerConfig config, std::optional<redis::St
 
 HostedSwarm& Node::host(SessionConfig config, SessionHandlers handlers) {
   const SwarmId id = config.swarm;
-  config.book.local_dials = local_dials_;
-  config.book.ramps = config.book.ramps && burst_.on_start(net::Loop::now());
   const auto [place, added] =
       swarms_.try_emplace(id, loop_, transport_, owners_, scheduler_, std::move(config),
                           std::move(handlers), random_.fork(id.hex()));
@@ -343,7 +341,7 @@ bool Node::find_swarm(net::ConnectionId id, OpenConnection& connection,
   if (!join)
     return refuse({peer::ByeReason::kViolation, "message before Join"}, "message before Join");
   if (join->version != peer::kProtocolVersion)
-    return refuse(other_version_bye(), "incompatible protocol version");
+    return refuse(peer::other_version_bye(), "incompatible protocol version");
   const auto found = served_.find(join->swarm);
   if (found == served_.end())
     return refuse({peer::ByeReason::kNotServed, ""}, "the requested content is not served here");

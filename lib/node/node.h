@@ -59,6 +59,7 @@ class Node {
   // connects must have its psk, which is accepted beside those of the transport's config. At most
   // kMaxHostedSwarms, and kMaxHostedBlobs.
   HostedSwarm& host(SessionConfig config, SessionHandlers handlers);
+  peer::LocalDialBudget& local_dials() { return scheduler_.host().local_dials; }
   // Its peers and owners are told good-bye, and it is gone. Not from within its handlers.
   void drop(const SwarmId& swarm);
   // Of all swarms, those that were dropped too.
@@ -151,9 +152,7 @@ class Node {
   std::optional<GossipService> gossip_;
   OwnerConnections owners_;
   std::optional<NameHandover> handover_;  // of a member, until stop()
-  std::shared_ptr<peer::LocalDialBudget> local_dials_ = std::make_shared<peer::LocalDialBudget>();
-  SessionScheduler scheduler_;
-  peer::DownloadBurst burst_;
+  SessionScheduler scheduler_{transport_.self()};
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
   std::map<SwarmId, Served> served_;       // by the ids that peers use now
   std::map<SwarmId, HostedSwarm*> unsettled_;

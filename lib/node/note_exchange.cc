@@ -64,7 +64,7 @@ void NoteExchange::ask(const tracker::PeerRecord& peer) {
     return each.second.incoming && each.second.peer == peer.endpoint;
   };
   if (std::ranges::any_of(connections_, is_being_asked)) return;
-  if (peer.local && !swarm_.session().config().book.local_dials->take(net::Loop::now())) return;
+  if (peer.local && !node_.local_dials().take(net::Loop::now())) return;
 
   Connection& connection = dial(peer.endpoint);
   connection.is_local = peer.local;
@@ -107,7 +107,7 @@ NoteExchange::Connection& NoteExchange::dial(const Endpoint& peer) {
 }
 
 void NoteExchange::on_opened(net::ConnectionId id, const net::Opened& opened) {
-  if (connections_.at(id).is_local) swarm_.session().config().book.local_dials->refund();
+  if (connections_.at(id).is_local) node_.local_dials().refund();
   opened.peer == node_.transport().self() ? close(id) : greet(id, opened);
   update_soon();
 }
@@ -129,7 +129,7 @@ void NoteExchange::greet(net::ConnectionId id, const net::Opened& opened) {
   const SwarmSession& session = swarm_.session();
   send(id, peer::Join{.swarm = session.id_under(opened.psk),
                       .port = connection.incoming ? std::uint16_t{0} : session.config().listen_port,
-                      .zone = session.config().book.zone,
+                      .zone = session.config().zone,
                       .local = connection.is_local});
   if (connection.incoming) send(id, peer::ManifestRequest{0});
 }

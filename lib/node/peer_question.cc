@@ -10,11 +10,11 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
       swarm_(config.swarm),
       done_(std::move(done)),
       timer_(node.loop(), [this] { end(std::nullopt); }) {
-  SessionConfig session{.content = config.content,
-                        .swarm = config.swarm,
-                        .psk = config.psk,
-                        .listen_port = node.transport().local().port,
-                        .may_read_origin = false};
+  SessionConfig session{{.content = config.content,
+                         .listen_port = node.transport().local().port,
+                         .may_read_origin = false},
+                        config.swarm,
+                        config.psk};
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { end(std::move(encoded)); };
   handlers.on_source_failed = [](const Error&) {};

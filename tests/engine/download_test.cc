@@ -159,7 +159,7 @@ OptionalOutcome fetched_beside(const Content& content, const Seeder& seeder,
   };
   REQUIRE(host.run() == Ending::kComplete);
   CHECK(read_file(host.data()) == content.bytes);
-  return {host.download->progress(), host.download->swarm().session().outline_bytes()};
+  return {host.download->progress(), host.download->swarm().session().core().outline_bytes()};
 }
 
 }  // namespace
@@ -223,7 +223,7 @@ TEST_CASE("a selection reuses an older version") {
   host.offer_older(content);
   REQUIRE(host.run() == Ending::kPart);
   CHECK(host.fetched() < kChunk);
-  CHECK(host.download->swarm().session().swarm().have().count() == 4);
+  CHECK(host.download->swarm().session().core().swarm().have().count() == 4);
 }
 
 TEST_CASE("a chunk is fetched whole if its older version becomes unreadable") {

@@ -44,7 +44,7 @@ class NoteHosts {
   void add_host() {
     Node& node = add_node();
     const SessionConfig config{
-        .swarm = swarm_id_of({}, key_), .psk = key_, .listen_port = node.transport().local().port};
+        {.content = {}, .listen_port = node.transport().local().port}, swarm_id_of({}, key_), key_};
     const LinkOwners owners{.trackers = {{"127.0.0.1", nodes_.front().transport().local().port}},
                             .tracker_psk = key_};
     const NoteExchange::Handlers handlers{

@@ -13,33 +13,18 @@ namespace {
 
 // A starved host whose link names the source.
 struct Waiter : Keeper {
-  Waiter() {
-    feels(Hunger::kStarved);
-    candidates({source}, true);
-  }
+  Waiter() : Keeper({}, {.has_manifest = false}) { candidates({source}, true); }
 
   // The source admits the pending dial, and ends it after `stay` for lack of a slot.
   void is_refused(std::optional<std::uint32_t> silence_ms, Duration stay = {}) {
     REQUIRE(answers(++last, source, 1));
     wait(stay);
-    book.on_full(last, {ByeReason::kFull, "", silence_ms}, now);
-    goes(last);
+    say(last, Bye{ByeReason::kFull, "", silence_ms});
   }
   std::ptrdiff_t dials_to_source() const { return std::ranges::count(dials, source); }
-  // Returns how long that took.
-  Duration wait_for_dial() {
-    const Time since = now;
-    for (const auto before = dials_to_source(); dials_to_source() == before;) {
-      REQUIRE(now - since < 5min);
-      wait(10ms);
-    }
-    return now - since;
-  }
-  void hears(ConnectionId from, std::uint32_t age_ms = 0) {
-    book.on_heartbeat(from, {age_ms}, now);
-    drain();
-  }
-  bool is_in_line() const { return book.has_live_source(now); }
+  Duration wait_for_dial() { return Keeper::wait_for_dial(source); }
+  void hears(ConnectionId from, std::uint32_t age_ms = 0) { say(from, Heartbeat{age_ms}); }
+  bool is_in_line() const { return session.has_live_source(now); }
   std::optional<std::uint32_t> silence_told_to_newcomer() {
     do {
       ++last;
@@ -55,7 +40,7 @@ struct Waiter : Keeper {
 
 TEST_CASE_METHOD(Waiter, "a refused host comes back ever later, within its stall timeout") {
   const Duration timeout = GENERATE(Duration(4s), Duration(30s), Duration(1h));
-  book.set_stall_timeout(timeout);
+  session.set_stall_timeout(timeout);
   const Duration longest = std::min(timeout, kMaxTurnWait);
 
   Duration waited{};
@@ -90,12 +75,12 @@ TEST_CASE_METHOD(Waiter, "hosts whose handshakes time out do not all come back t
 TEST_CASE_METHOD(Waiter, "dials to hosts that never respond do not delay a turn") {
   is_refused(0);
   candidates(places(10, 200));
-  REQUIRE(book.dialing() == PeerBookConfig().max_dialing);
+  REQUIRE(pending.size() == Tuning().max_dialing);
   CHECK(wait_for_dial() <= kFirstRedial + 10ms);
 }
 
 TEST_CASE_METHOD(Waiter, "a refusal is evidence until one stall timeout after the last data") {
-  book.set_stall_timeout(20s);
+  session.set_stall_timeout(20s);
   is_refused(15'000);
   wait(4900ms);
   CHECK(is_in_line());
@@ -117,9 +102,9 @@ TEST_CASE_METHOD(Waiter, "evidence ends when the source cannot be reached any mo
 
 TEST_CASE_METHOD(Waiter, "only a source that is out of connections is worth waiting for") {
   candidates({place(2)});
-  book.on_dial_busy(place(2), now);
+  fails(place(2), CloseCause::kBusy);
   CHECK_FALSE(is_in_line());
-  book.on_dial_busy(source, now);
+  fails(source, CloseCause::kBusy);
   CHECK(is_in_line());
   CHECK(wait_for_dial() <= kFirstRedial + 10ms);
 }
@@ -127,8 +112,7 @@ TEST_CASE_METHOD(Waiter, "only a source that is out of connections is worth wait
 TEST_CASE_METHOD(Waiter, "a refusal that tells of no source is no evidence") {
   candidates({place(2)});
   REQUIRE(answers(2, place(2), 2));
-  book.on_full(2, {ByeReason::kFull, ""}, now);
-  goes(2);
+  say(2, Bye{ByeReason::kFull, ""});
   CHECK_FALSE(is_in_line());
 }
 
@@ -162,17 +146,17 @@ TEST_CASE_METHOD(Waiter, "a supplied host leaves the source and its owners alone
     wait(kHeartbeatInterval);
   }
   CHECK(dials_to_source() == before);
-  CHECK_FALSE(book.is_starving());
-  CHECK(book.wanted() == 0);
+  CHECK_FALSE(session.standing().is_starving);
+  CHECK(wanted() == 0);
 
   // Its other neighbours may have only its own echo.
   goes(2);
   CHECK(dials_to_source() == before + 1);
-  CHECK(book.is_starving());
+  CHECK(session.standing().is_starving);
 }
 
 TEST_CASE_METHOD(Waiter, "a host that wants only some chunks passes no heartbeat on") {
-  book.set_role_query([] { return SupplyRole{.relays = false}; });
+  start(Bitfield(kChunks));
   comes(2, 2);
   comes(3, 3);
   hears(2);
@@ -192,14 +176,16 @@ TEST_CASE_METHOD(Waiter, "a full host says for how long its source has been sile
   comes(2, 2);
   hears(2, 1234);
   CHECK(silence_told_to_newcomer() == 1234u);
-  book.set_role_query([] { return SupplyRole{false, 50s}; });
+  start(Bitfield(kChunks, true));
+  is_busy(2);
+  now += 50s;
   CHECK(silence_told_to_newcomer() == 50'000u);
 }
 
 TEST_CASE_METHOD(Waiter, "a source does not send the crowd to all of its neighbours") {
   silence_told_to_newcomer();
-  CHECK(closes.back().known.size() == PeerBookConfig().max_neighbours);
-  book.set_role_query([] { return SupplyRole{false, 0s}; });
+  CHECK(closes.back().known.size() == Tuning().max_neighbours);
+  start(Bitfield(kChunks, true));
   silence_told_to_newcomer();
   CHECK(closes.back().known.size() == 3);
 }
@@ -214,7 +200,7 @@ TEST_CASE("a search that finds nothing slows down, and is quick again after a go
 
   keeper.feels(Hunger::kFed);
   keeper.wait(kLastSearchInterval);
-  keeper.feels(Hunger::kHungry);
+  keeper.feels(Hunger::kStarved);
   keeper.wait(kSearchInterval);
   CHECK(keeper.dials.size() == 62);
 }

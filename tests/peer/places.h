@@ -1,4 +1,4 @@
-// Peers and places by number, for tests of the peer book.
+// Peers and places by number, for tests of a session.
 #pragma once
 
 #include <cstdint>

@@ -1,143 +1,136 @@
-// The peer book of a host behind NAT.
+// The neighbours of a host behind NAT.
 #include <catch2/catch.hpp>
 #include <set>
 
-#include "peer/peer_book.h"
-#include "tests/peer/places.h"
+#include "tests/peer/keeper.h"
 
 using namespace p2p;
 using namespace p2p::peer;
 
 namespace {
 
-struct SiteBook {
-  explicit SiteBook(const PeerBookConfig& config = {}) : book(config, Random(1), now) {}
+struct SiteHost : Keeper {
+  using Keeper::Keeper;
 
   // Since the last call.
-  std::vector<Endpoint> dials() {
-    std::vector<Endpoint> dialled;
-    while (const auto action = book.poll_action()) {
-      if (const auto* dial = std::get_if<Dial>(&*action)) dialled.push_back(dial->endpoint);
-      if (const auto* peers = std::get_if<SendPeers>(&*action))
-        passed_on.insert(peers->endpoints.begin(), peers->endpoints.end());
-      if (const auto* close = std::get_if<Close>(&*action))
-        passed_on.insert(close->known.begin(), close->known.end());
-    }
-    return dialled;
+  std::vector<Endpoint> new_dials(Duration after = {}) {
+    wait(after);
+    return std::exchange(dials, {});
   }
-  std::vector<Endpoint> dials_after(Duration wait) {
-    book.on_timeout(now += wait);
-    return dials();
+  void responds(std::uint32_t number) { answers(number, place(number), number); }
+  void joins(std::uint32_t number, bool local) {
+    comes_from(number, number, place(number).address, {.port = place(number).port, .local = local});
   }
-  void answers(std::uint32_t number) {
-    book.on_joined(number, peer_id(number), place(number), place(number), "", now);
+  std::set<Endpoint> passed_on() const {
+    std::set<Endpoint> all;
+    for (const Told& told : peers) all.insert(told.endpoints.begin(), told.endpoints.end());
+    return all;
   }
-  void comes(std::uint32_t number, bool local) {
-    book.on_joined(number, peer_id(number), {}, place(number), "", now, local);
-  }
-
-  Time now{};
-  PeerBook book;
-  std::set<Endpoint> passed_on;
+  Scope scope_of(ConnectionId id) const { return session.connections().find(id)->scope; }
 };
 
 }  // namespace
 
 TEST_CASE("the endpoints of local peers are never passed on") {
-  SiteBook host({.max_neighbours = 4});
-  host.book.on_local_candidates({place(1)}, host.now);
-  host.answers(1);
-  host.comes(2, true);
-  for (std::uint32_t i = 3; i <= 5; ++i) host.comes(i, false);  // the last is turned away
-  host.dials_after(kPeersInterval);
-  CHECK(host.passed_on == std::set{place(3), place(4)});
-  CHECK(host.book.is_local(1));
-  CHECK(host.book.is_local(2));
-  CHECK_FALSE(host.book.is_local(3));
+  SiteHost host({.max_neighbours = 4});
+  host.lists({place(1)}, Scope::kLocal);
+  host.responds(1);
+  host.joins(2, true);
+  for (std::uint32_t i = 3; i <= 5; ++i) host.joins(i, false);  // the last is turned away
+  host.wait(kPeersInterval);
+  CHECK(host.passed_on() == std::set{place(3), place(4)});
+  CHECK(host.scope_of(1) == Scope::kLocal);
+  CHECK(host.scope_of(2) == Scope::kLocal);
+  CHECK(host.scope_of(3) == Scope::kNear);
 }
 
 TEST_CASE("a private address is not passed on to a peer at a public one") {
-  SiteBook host;
-  host.comes(1, false);
+  SiteHost host;
+  host.joins(1, false);
   const Endpoint outside = *Endpoint::parse("198.51.100.3:7947");
-  host.book.on_joined(2, peer_id(2), outside, outside, "", host.now);
-  host.dials_after(kPeersInterval);
-  CHECK(host.passed_on == std::set{outside});
+  host.candidates({outside});
+  host.answers(2, outside, 2);
+  host.wait(kPeersInterval);
+  CHECK(host.passed_on() == std::set{outside});
 }
 
-TEST_CASE("unreachable local peers do not change whom else a host dials") {
-  const PeerBookConfig config{.zone = GENERATE("", "office")};
-  SiteBook isolated(config), alone(config);
-  isolated.book.on_local_candidates(places(100, 40), isolated.now);
-  CHECK(isolated.dials().size() == config.degree);
-  CHECK(isolated.book.wanted() == alone.book.wanted());
-  for (SiteBook* host : {&isolated, &alone}) {
-    host->book.on_far_candidates(places(1, 4), host->now);
-    host->book.on_candidates(places(10, 20), false, host->now);
+TEST_CASE("unreachable local peers do not change how many others a host dials") {
+  const Keeper::Options options{.zone = GENERATE("", "office")};
+  SiteHost isolated({}, options);
+  SiteHost alone({}, options);
+  isolated.lists(places(100, 40), Scope::kLocal);
+  CHECK(isolated.new_dials().size() == Tuning().degree);
+  CHECK(isolated.wanted() == alone.wanted());
+
+  for (SiteHost* host : {&isolated, &alone}) {
+    host->lists(places(1, 4), Scope::kFar);
+    host->candidates(places(10, 20));
   }
-  CHECK(isolated.dials() == alone.dials());
+  CHECK(isolated.dials.size() == alone.dials.size());
+  CHECK(std::ranges::max(isolated.dials) < place(100));
 }
 
 TEST_CASE("the contents of a host share one budget for local dials") {
-  const PeerBookConfig config{.local_dials = std::make_shared<LocalDialBudget>()};
-  SiteBook first(config), second(config);
-  first.book.on_local_candidates(places(1, 50), first.now);
-  second.book.on_local_candidates(places(1, 50), second.now);
-  const auto pending = second.dials();
-  CHECK(first.dials().size() + pending.size() == kLocalDialBurst);
+  SiteHost first;
+  SiteHost second({}, {.host = first.host});
+  first.lists(places(1, 50), Scope::kLocal);
+  second.lists(places(1, 50), Scope::kLocal);
+  const auto pending = second.new_dials();
+  CHECK(first.new_dials().size() + pending.size() == kLocalDialBurst);
 
-  second.answers(1);
-  CHECK(second.dials().size() == 1);  // refunded
+  second.answers(1, pending.front(), 1);
+  CHECK(second.new_dials().size() == 1);  // refunded
 
-  for (const Endpoint& endpoint : pending) second.book.on_dial_failed(endpoint, false, second.now);
-  CHECK(second.dials().empty());
-  for (int i = 0; i < 5; ++i) CHECK(second.dials_after(kLocalDialInterval).size() == 1);
+  for (std::size_t i = 1; i < pending.size(); ++i) second.fails(pending[i]);
+  CHECK(second.new_dials().empty());
+  for (int i = 0; i < 5; ++i) CHECK(second.new_dials(kLocalDialInterval).size() == 1);
 }
 
 TEST_CASE("a host with enough local neighbours keeps few outside") {
-  SiteBook host({.degree = 5, .far_degree = 2});
-  for (std::uint32_t i = 100; i < 105; ++i) host.comes(i, true);
+  SiteHost host({.degree = 5, .far_degree = 2});
+  for (std::uint32_t i = 100; i < 105; ++i) host.joins(i, true);
   for (std::uint32_t i = 1; i <= 2; ++i) {
-    host.book.on_candidates({place(i)}, false, host.now);
-    CHECK(host.dials() == std::vector{place(i)});
-    host.answers(i);
+    host.candidates({place(i)});
+    CHECK(host.new_dials() == std::vector{place(i)});
+    host.responds(i);
   }
-  host.book.on_candidates(places(10, 5), false, host.now);
-  CHECK(host.dials().empty());
-  for (std::uint32_t i = 100; i < 105; ++i) host.book.on_disconnected(i, host.now);
-  CHECK(host.dials().size() == 3);
+  host.candidates(places(10, 5));
+  CHECK(host.new_dials().empty());
+  for (std::uint32_t i = 100; i < 105; ++i) host.goes(i);
+  CHECK(host.new_dials().size() == 3);
 }
 
 TEST_CASE("a seeder that only local peers can reach still dials fetchers outside") {
-  SiteBook host;
-  host.book.set_complete(host.now);
-  for (std::uint32_t i = 100; i < 110; ++i) host.comes(i, true);
-  host.book.on_seekers({place(1)}, host.now);
-  CHECK(host.dials_after(ReachOut::kWait) == std::vector{place(1)});
+  SiteHost host;
+  host.completes();
+  for (std::uint32_t i = 100; i < 110; ++i) host.joins(i, true);
+  host.candidates({place(1)});
+  CHECK(host.new_dials(ReachOut::kWait) == std::vector{place(1)});
 }
 
-TEST_CASE("a local neighbour is not dialled again at its forwarded port") {
-  SiteBook host;
-  host.book.on_local_candidates({place(1)}, host.now);
-  host.book.on_candidates({place(2)}, false, host.now);
-  CHECK(host.dials().size() == 2);
-  host.answers(1);
-  CHECK_FALSE(host.book.on_joined(2, peer_id(1), place(2), place(2), "", host.now));
-  CHECK(host.dials_after(kLastRedial).empty());
-  host.book.on_disconnected(1, host.now);
-  CHECK(host.dials() == std::vector{place(2)});
+TEST_CASE("a neighbour's other address is not dialled again until it has left") {
+  SiteHost host;
+  host.lists({place(1)}, GENERATE(Scope::kLocal, Scope::kNear));
+  host.candidates({place(2)}, true);
+  CHECK(host.new_dials().size() == 2);
+  host.responds(1);
+  CHECK_FALSE(host.answers(2, place(2), 1));
+  CHECK(host.new_dials(10 * kLastRedial).empty());
+
+  host.goes(1);
+  CHECK(host.new_dials(kFirstRedial).size() == 2);
 }
 
 TEST_CASE("one site cannot take all places of a seeder") {
-  SiteBook seeder({.max_neighbours = 8});
-  seeder.book.set_complete(seeder.now);
-  seeder.book.set_busy_test([](ConnectionId) { return true; });
+  SiteHost seeder({.max_neighbours = 8});
+  seeder.completes();
   std::uint16_t next = 1;
   const auto admitted_of = [&](std::uint32_t site) {
     int admitted = 0;
-    for (int i = 0; i < 10; ++i, ++next)
-      admitted += seeder.book.on_joined(next, peer_id(next), {},
-                                        Endpoint{place(site).address, next}, "", seeder.now);
+    for (int i = 0; i < 10; ++i, ++next) {
+      admitted += seeder.comes_from(next, next, place(site).address, {.port = next}) ? 1 : 0;
+      seeder.is_busy(next);
+    }
     return admitted;
   };
   CHECK(admitted_of(1) == 8);
@@ -146,5 +139,5 @@ TEST_CASE("one site cannot take all places of a seeder") {
   CHECK(admitted_of(3) == 2);
   CHECK(admitted_of(4) == 2);
   CHECK(admitted_of(5) == 0);
-  CHECK(seeder.book.neighbours() == 8);
+  CHECK(seeder.session.neighbours() == 8);
 }

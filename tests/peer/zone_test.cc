@@ -1,15 +1,12 @@
-// What a peer book makes of zones: few far neighbours, and no others told of.
+// What a session makes of zones: few far neighbours, and no others told of.
 #include <algorithm>
 #include <catch2/catch.hpp>
-#include <map>
 #include <string>
 
-#include "peer/peer_book.h"
-#include "tests/peer/places.h"
+#include "tests/peer/keeper.h"
 
 using namespace p2p;
 using namespace p2p::peer;
-using std::chrono::seconds;
 
 namespace {
 
@@ -20,94 +17,73 @@ std::uint32_t number_of(const Endpoint& endpoint) {
   return get_u32(endpoint.address.wire_bytes().data()) - 0x0a000000;
 }
 
-struct Keeper {
-  explicit Keeper(PeerBookConfig config = {.degree = 10, .max_neighbours = 20},
-                  std::string zone = "here") {
-    config.self = peer_id(1'000'000);
-    config.zone = std::move(zone);
-    book.emplace(config, Random(1), now);
-  }
-  // Every dial goes through.
-  void drain() {
-    while (auto action = book->poll_action()) {
-      if (const auto* dial = std::get_if<Dial>(&*action)) {
-        const std::uint32_t number = number_of(dial->endpoint);
-        dials.push_back(number);
-        book->on_joined(number, peer_id(number), dial->endpoint, dial->endpoint, zone_of(number),
-                        now);
-      } else if (const auto* close = std::get_if<Close>(&*action)) {
-        closes.push_back(*close);
-      } else {
-        told[std::get<SendPeers>(*action).connection] = std::get<SendPeers>(*action).endpoints;
-      }
+struct ZonedHost : Keeper {
+  explicit ZonedHost(const Tuning& tuning = {.degree = 10, .max_neighbours = 20},
+                     const std::string& zone = "here")
+      : Keeper(tuning, {.zone = zone}) {}
+
+  void answer_all() {
+    while (!pending.empty()) {
+      const std::uint32_t number = number_of(pending.begin()->first);
+      answers(number, place(number), number, zone_of(number));
     }
   }
   void near(std::uint32_t first, std::uint32_t count) {
-    book->on_candidates(places(first, count), false, now);
-    drain();
+    lists(places(first, count), Scope::kNear);
+    answer_all();
   }
   void far(std::uint32_t first, std::uint32_t count) {
-    book->on_far_candidates(places(first, count), now);
-    drain();
+    lists(places(first, count), Scope::kFar);
+    answer_all();
   }
-  bool comes(std::uint32_t number, const std::string& zone) {
-    const bool stays = book->on_joined(number, peer_id(number), {}, place(number), zone, now);
-    drain();
-    return stays;
+  bool joins(std::uint32_t number, const std::string& zone) {
+    return comes(number, number, true, zone);
   }
-  std::size_t dialled_far() const {
-    return static_cast<std::size_t>(std::count_if(
-        dials.begin(), dials.end(), [](std::uint32_t number) { return number >= kFar; }));
+  std::ptrdiff_t dialled_far() const {
+    return std::ranges::count_if(dials,
+                                 [](const Endpoint& each) { return number_of(each) >= kFar; });
   }
-
-  Time now{};
-  std::optional<PeerBook> book;
-  std::vector<std::uint32_t> dials;
-  std::vector<Close> closes;
-  std::map<ConnectionId, std::vector<Endpoint>> told;
 };
 
 }  // namespace
 
 TEST_CASE("who names a zone is told of neighbours of that zone, who names none of all") {
-  Keeper keeper;
-  keeper.comes(1, "here");
-  keeper.comes(2, "there");
-  keeper.comes(3, "");
-  keeper.told.clear();
-  keeper.comes(4, "here");
-  keeper.comes(5, "there");
-  keeper.comes(6, "");
-  CHECK(keeper.told[4] == std::vector<Endpoint>{place(1)});
-  CHECK(keeper.told[5] == std::vector<Endpoint>{place(2)});
-  CHECK(keeper.told[6] == places(1, 5));
+  ZonedHost keeper;
+  keeper.joins(1, "here");
+  keeper.joins(2, "there");
+  keeper.joins(3, "");
+  keeper.joins(4, "here");
+  CHECK(keeper.peers.back().endpoints == std::vector<Endpoint>{place(1)});
+  keeper.joins(5, "there");
+  CHECK(keeper.peers.back().endpoints == std::vector<Endpoint>{place(2)});
+  keeper.joins(6, "");
+  CHECK(keeper.peers.back().endpoints == places(1, 5));
 }
 
 TEST_CASE("far ones are dialled beside the near ones, up to a degree of their own") {
-  Keeper keeper;
+  ZonedHost keeper;
   keeper.near(1, 20);
   CHECK(keeper.dials.size() == 10);
   keeper.far(kFar, 20);
   CHECK(keeper.dials.size() == 13);
   CHECK(keeper.dialled_far() == 3);
-  CHECK(keeper.book->wanted() == 0);
+  CHECK(keeper.wanted() == 0);
   // One of them goes: another takes its place.
-  keeper.book->on_disconnected(keeper.dials.back(), keeper.now);
-  keeper.drain();
+  keeper.goes(number_of(keeper.dials.back()));
   CHECK(keeper.dialled_far() == 4);
 }
 
 TEST_CASE("far ones do not count where near ones are wanted") {
-  Keeper keeper;
+  ZonedHost keeper;
   keeper.far(kFar, 3);
   CHECK(keeper.dialled_far() == 3);
-  CHECK(keeper.book->wanted() == 10);
+  CHECK(keeper.wanted() == 10);
   keeper.near(1, 20);
   CHECK(keeper.dials.size() == 13);
 }
 
 TEST_CASE("where there are no near ones, far ones are dialled up to the whole degree") {
-  Keeper keeper;
+  ZonedHost keeper;
   keeper.near(1, 2);
   keeper.far(kFar, 20);
   CHECK(keeper.dials.size() == 10);
@@ -115,40 +91,37 @@ TEST_CASE("where there are no near ones, far ones are dialled up to the whole de
 }
 
 TEST_CASE("at the cap a near neighbour makes place for a far one, and far ones stay") {
-  Keeper keeper({.degree = 4, .max_neighbours = 6});
-  for (std::uint32_t number = 1; number <= 6; ++number) keeper.comes(number, "here");
+  ZonedHost keeper({.degree = 4, .max_neighbours = 6});
+  for (std::uint32_t number = 1; number <= 6; ++number) keeper.joins(number, "here");
   keeper.far(kFar, 10);
   CHECK(keeper.dialled_far() == 3);
-  CHECK(keeper.book->neighbours() == 6);
+  CHECK(keeper.session.neighbours() == 6);
   REQUIRE(keeper.closes.size() == 3);
-  for (const Close& close : keeper.closes) CHECK(close.connection < kFar);
+  for (const Keeper::Closed& close : keeper.closes) CHECK(close.connection < kFar);
 }
 
 TEST_CASE("a far place that the link names is dialled as all who have the link do") {
-  Keeper keeper({.degree = 2});
-  keeper.book->on_candidates({place(kFar)}, true, keeper.now);
-  keeper.book->on_far_candidates({place(kFar)}, keeper.now);
-  keeper.drain();
-  CHECK(keeper.dials == std::vector<std::uint32_t>{kFar});
+  ZonedHost keeper({.degree = 2});
+  keeper.session.add_seeders({place(kFar)}, keeper.now);
+  keeper.far(kFar, 1);
+  CHECK(keeper.dials == std::vector{place(kFar)});
 }
 
 TEST_CASE("without a zone of one's own nobody is far") {
-  Keeper keeper({.degree = 10, .max_neighbours = 20}, "");
+  ZonedHost keeper({.degree = 10, .max_neighbours = 20}, "");
   keeper.far(kFar, 20);
   CHECK(keeper.dials.size() == 10);
-  CHECK(keeper.book->wanted() == 0);
+  CHECK(keeper.wanted() == 0);
 }
 
 TEST_CASE("a dial to a far one that fails is made up for, also when it comes to us meanwhile") {
-  Keeper keeper;
+  ZonedHost keeper;
   keeper.near(1, 10);
-  keeper.book->on_far_candidates({place(kFar)}, keeper.now);
-  REQUIRE(keeper.book->dialing() == 1);
-  keeper.book->poll_action();
-  keeper.comes(kFar, "there");
-  keeper.book->on_dial_failed(place(kFar), false, keeper.now);
-  keeper.drain();
-  CHECK(keeper.book->dialing() == 0);
+  keeper.lists({place(kFar)}, Scope::kFar);
+  REQUIRE(keeper.pending.size() == 1);
+  keeper.joins(kFar, "there");
+  keeper.fails(place(kFar));
+  CHECK(keeper.pending.empty());
   keeper.far(kFar + 1, 10);
-  CHECK(keeper.book->neighbours() == 13);
+  CHECK(keeper.session.neighbours() == 13);
 }

@@ -19,7 +19,7 @@ using std::chrono::seconds;
 
 namespace {
 
-using Actions = std::vector<peer::SwarmAction>;
+using Actions = std::vector<peer::SessionAction>;
 
 constexpr HostIndex kPeers = 8;
 constexpr ChunkIndex kChunks = 60;
@@ -50,31 +50,31 @@ bool is_peer(HostIndex host) { return host < kPeers; }
 
 // The message of a kind, if the action sends one.
 template <typename Message>
-Message* sent(peer::SwarmAction& action) {
+Message* sent(peer::SessionAction& action) {
   auto* send = std::get_if<peer::SendMessage>(&action);
   return send != nullptr ? std::get_if<Message>(&send->message) : nullptr;
 }
 
 // Named: not one that leaves the choice to the other side.
-peer::Request* named_request(peer::SwarmAction& action) {
+peer::Request* named_request(peer::SessionAction& action) {
   auto* request = sent<peer::Request>(action);
   return request != nullptr && request->chunk != peer::kAnyChunk ? request : nullptr;
 }
-peer::Request* any_request(peer::SwarmAction& action) {
+peer::Request* any_request(peer::SessionAction& action) {
   auto* request = sent<peer::Request>(action);
   return request != nullptr && request->chunk == peer::kAnyChunk ? request : nullptr;
 }
 // That tells of chunks.
-peer::Have* news(peer::SwarmAction& action) {
+peer::Have* news(peer::SessionAction& action) {
   auto* have = sent<peer::Have>(action);
   return have != nullptr && !have->chunks.empty() ? have : nullptr;
 }
-peer::ConnectionId connection_of(const peer::SwarmAction& action) {
+peer::ConnectionId connection_of(const peer::SessionAction& action) {
   return std::get<peer::SendMessage>(action).connection;
 }
 
-Actions one(const peer::SwarmAction& action) { return Actions(1, action); }
-Actions two(const peer::SwarmAction& first, const peer::SwarmAction& second) {
+Actions one(const peer::SessionAction& action) { return Actions(1, action); }
+Actions two(const peer::SessionAction& first, const peer::SessionAction& second) {
   Actions actions = one(first);
   actions.push_back(second);
   return actions;
@@ -101,12 +101,12 @@ Outcome run(const Scenario& scenario, World::Tamper tamper, Duration limit = min
 
 // What is done in place of an action; nothing where it is left as it is.
 using Instead = std::optional<Actions>;
-using Fault = std::function<Instead(peer::SwarmAction&)>;
+using Fault = std::function<Instead(peer::SessionAction&)>;
 
 // A run in which the first action of a peer that `fault` takes is tampered with, and no other.
 Outcome run_with(const Scenario& scenario, const Fault& fault) {
   bool tampered = false;
-  Outcome outcome = run(scenario, [&](HostIndex host, peer::SwarmAction&& action) {
+  Outcome outcome = run(scenario, [&](HostIndex host, peer::SessionAction&& action) {
     if (!tampered && is_peer(host)) {
       if (Instead instead = fault(action)) {
         tampered = true;
@@ -132,7 +132,7 @@ TEST_CASE("cores that nobody tampers with break nothing, and the hook changes no
     const Outcome without = run(scenario, nullptr);
     CHECK(without.text.empty());
     const Outcome with =
-        run(scenario, [](HostIndex, peer::SwarmAction&& action) { return one(action); });
+        run(scenario, [](HostIndex, peer::SessionAction&& action) { return one(action); });
     CHECK(with.text.empty());
     CHECK(with.trace_hash == without.trace_hash);
   }
@@ -142,7 +142,7 @@ TEST_CASE("cores that nobody tampers with break nothing, and the hook changes no
 
 TEST_CASE("a Have of a chunk that is not verified is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          auto* have = news(action);
                          if (have == nullptr) return {};
                          have->chunks.clear();
@@ -155,7 +155,7 @@ TEST_CASE("a Have of a chunk that is not verified is found") {
 
 TEST_CASE("a Have of a chunk that does not exist is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          auto* have = news(action);
                          if (have == nullptr) return {};
                          have->chunks = {kChunks};
@@ -167,7 +167,7 @@ TEST_CASE("a Have of a chunk that does not exist is found") {
 TEST_CASE("Chunks that are not verified are found, and those of another content") {
   for (const Bitfield& told : {Bitfield(kChunks, true), Bitfield(kChunks + 1)}) {
     check_found(run_with(small(),
-                         [&](peer::SwarmAction& action) -> Instead {
+                         [&](peer::SessionAction& action) -> Instead {
                            auto* chunks = sent<peer::Chunks>(action);
                            if (chunks == nullptr) return {};
                            chunks->have = told;
@@ -181,7 +181,7 @@ TEST_CASE("a Give of a chunk that is not verified is found") {
   check_found(
       run_with(
           small(),
-          [](peer::SwarmAction& action) -> Instead {
+          [](peer::SessionAction& action) -> Instead {
             if (news(action) == nullptr) return {};
             Actions gives;
             for (ChunkIndex chunk = 0; chunk < kChunks; ++chunk)
@@ -193,7 +193,7 @@ TEST_CASE("a Give of a chunk that is not verified is found") {
 
 TEST_CASE("sending a chunk that is not verified is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          auto* send = std::get_if<peer::SendChunk>(&action);
                          if (send == nullptr) return {};
                          Actions sends;
@@ -210,7 +210,7 @@ TEST_CASE("a request for a chunk that the other side lacks is found") {
   std::map<peer::ConnectionId, HostIndex> hosts;
   std::set<ChunkIndex> asked;  // by any peer: nobody but the seeder has another
   bool tampered = false;
-  Outcome outcome = run(small(), [&](HostIndex host, peer::SwarmAction&& action) {
+  Outcome outcome = run(small(), [&](HostIndex host, peer::SessionAction&& action) {
     if (sent<peer::Chunks>(action) != nullptr) hosts[connection_of(action)] = host;
     if (const auto* receive = std::get_if<peer::ReceiveChunk>(&action))
       asked.insert(receive->chunk);
@@ -232,7 +232,7 @@ TEST_CASE("a request for a chunk that the other side lacks is found") {
 
 TEST_CASE("a chunk that is requested twice is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (named_request(action) == nullptr) return {};
                          return two(action, action);
                        }),
@@ -241,7 +241,7 @@ TEST_CASE("a chunk that is requested twice is found") {
 
 TEST_CASE("more requests than one may have are found") {
   check_found(run_with(wide(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (any_request(action) == nullptr) return {};
                          return Actions(peer::kMaxQueuedRequests + 1, action);
                        }),
@@ -250,7 +250,7 @@ TEST_CASE("more requests than one may have are found") {
 
 TEST_CASE("asking for a chunk that is here already is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          const auto* have = news(action);
                          if (have == nullptr) return {};
                          return one(peer::SendMessage{connection_of(action),
@@ -259,7 +259,7 @@ TEST_CASE("asking for a chunk that is here already is found") {
               ", which it has");
   check_found(
       run_with(small(),
-               [](peer::SwarmAction& action) -> Instead {
+               [](peer::SessionAction& action) -> Instead {
                  const auto* have = news(action);
                  if (have == nullptr) return {};
                  return one(peer::ReceiveChunk{connection_of(action), have->chunks.front()});
@@ -269,7 +269,7 @@ TEST_CASE("asking for a chunk that is here already is found") {
 
 TEST_CASE("a Give that nobody asked for is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          const auto* have = news(action);
                          if (have == nullptr) return {};
                          return one(peer::SendMessage{connection_of(action),
@@ -281,7 +281,7 @@ TEST_CASE("a Give that nobody asked for is found") {
 TEST_CASE("a chunk that nobody asked for is found") {
   check_found(
       run_with(small(),
-               [](peer::SwarmAction& action) -> Instead {
+               [](peer::SessionAction& action) -> Instead {
                  const auto* have = news(action);
                  if (have == nullptr) return {};
                  return two(action, peer::SendChunk{connection_of(action), have->chunks.front()});
@@ -291,7 +291,7 @@ TEST_CASE("a chunk that nobody asked for is found") {
 
 TEST_CASE("a chunk that is sent twice is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (!std::holds_alternative<peer::SendChunk>(action)) return {};
                          return two(action, action);
                        }),
@@ -300,10 +300,10 @@ TEST_CASE("a chunk that is sent twice is found") {
 
 TEST_CASE("banning an honest peer is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          auto* disconnect = std::get_if<peer::Disconnect>(&action);
                          if (disconnect == nullptr) return {};
-                         disconnect->ban = true;
+                         disconnect->bye.reason = peer::ByeReason::kBanned;
                          return one(action);
                        }),
               "it bans an honest peer");
@@ -313,13 +313,13 @@ TEST_CASE("banning an honest peer is found") {
 
 TEST_CASE("asking beyond the window is found, by choice of the giver and by name") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (any_request(action) == nullptr) return {};
                          return Actions(kMostOnWay + 1, action);
                        }),
               "chunks on their way: 17, more than 16");
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          const auto* receive = std::get_if<peer::ReceiveChunk>(&action);
                          if (receive == nullptr) return {};
                          // Those that it has by now are none that it waits for.
@@ -333,7 +333,7 @@ TEST_CASE("asking beyond the window is found, by choice of the giver and by name
 
 TEST_CASE("a queue of sends beyond its cap is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (!std::holds_alternative<peer::SendChunk>(action)) return {};
                          return Actions(peer::kMaxQueuedRequests + 1, action);
                        }),
@@ -344,7 +344,7 @@ TEST_CASE("a queue of sends beyond its cap is found") {
 
 TEST_CASE("a peer that says too early that it is complete is found") {
   check_found(run_with(small(),
-                       [](peer::SwarmAction& action) -> Instead {
+                       [](peer::SessionAction& action) -> Instead {
                          if (news(action) == nullptr) return {};
                          return one(peer::Completed{});
                        }),
@@ -353,17 +353,17 @@ TEST_CASE("a peer that says too early that it is complete is found") {
 
 TEST_CASE("a peer that never completes is found, and named") {
   constexpr HostIndex kFaulty = 3;
-  const auto is_request = [](peer::SwarmAction& action) {
+  const auto is_request = [](peer::SessionAction& action) {
     return sent<peer::Request>(action) != nullptr;
   };
-  const auto is_completed = [](peer::SwarmAction& action) {
+  const auto is_completed = [](peer::SessionAction& action) {
     return std::holds_alternative<peer::Completed>(action);
   };
   for (const auto& swallowed :
-       {std::function<bool(peer::SwarmAction&)>(is_request), {is_completed}}) {
+       {std::function<bool(peer::SessionAction&)>(is_request), {is_completed}}) {
     const Outcome outcome = run(
         small(),
-        [&](HostIndex host, peer::SwarmAction&& action) {
+        [&](HostIndex host, peer::SessionAction&& action) {
           if (host == kFaulty && swallowed(action)) return Actions{};
           return one(action);
         },
@@ -379,17 +379,17 @@ TEST_CASE("a peer that never completes is found, and named") {
 TEST_CASE("a run that differs in one action, or in one number of it, has another trace") {
   const std::uint64_t hash = run(small(), nullptr).trace_hash;
   const std::vector<Fault> faults = {
-      [](peer::SwarmAction& action) -> Instead {
+      [](peer::SessionAction& action) -> Instead {
         if (!std::holds_alternative<peer::DropChunk>(action)) return {};
         return Actions{};
       },
-      [](peer::SwarmAction& action) -> Instead {
+      [](peer::SessionAction& action) -> Instead {
         auto* have = news(action);
         if (have == nullptr) return {};
         ++have->load;
         return one(action);
       },
-      [](peer::SwarmAction& action) -> Instead {
+      [](peer::SessionAction& action) -> Instead {
         auto* disconnect = std::get_if<peer::Disconnect>(&action);
         if (disconnect == nullptr) return {};
         return Actions{};

@@ -51,7 +51,7 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
   if (shared && shared->is_exact) reuse_ = io.reuse;
   writer_ = io.writer;
   handlers_ = std::move(handlers);
-  session.leases().set_helping(config_.listing->has_ranges && config_.resumes && connections() > 1);
+  session.core().set_helping(config_.listing->has_ranges && config_.resumes && connections() > 1);
   if (has_origin()) fallback_.emplace(net::Loop::now(), random_part(peer::kStallJitter));
   const ObjectPlaces places = std::exchange(config_.places, {});
   for (std::size_t i = 0; i < config_.listing->objects.size(); ++i)
@@ -74,7 +74,7 @@ bool BlobFetch::awaits_access() const { return config_.access && !config_.access
 bool BlobFetch::needs_peers() const {
   const bool has_large_objects =
       layout_.total_bytes >= kLargeObjectBytes * listing().objects.size();
-  return session_->swarm().has_useful_neighbour() && (!reading() || has_large_objects);
+  return session_->core().has_useful_neighbour() && (!reading() || has_large_objects);
 }
 
 void BlobFetch::check_access(std::function<void()> then) {
@@ -103,15 +103,16 @@ void BlobFetch::tick(Time now, Duration timeout) {
 
   const bool was_bypassing = bypasses_peers();
   const bool needs_nothing = undemanded_ && urgent_.empty();
-  fallback_->update({peer_chunks_, reading() || is_checking_access_ || needs_nothing,
-                     !session_->swarm().next_nowhere(0), session_->swarm().is_deferred(), timeout},
-                    now);
+  fallback_->update(
+      {peer_chunks_, reading() || is_checking_access_ || needs_nothing,
+       !session_->core().swarm().next_nowhere(0), session_->core().swarm().is_deferred(), timeout},
+      now);
   if (bypasses_peers() && !was_bypassing && !failure_)
     net::log_warn("peers are not delivering ", config_.shown_name, "; reading it from its origin");
   limit_sample_turn(now);
   update_shortcut(now);
   update_reader();
-  if (reader_ && session_->swarm().has_incomplete_neighbour()) reader_->on_peer_waiting(now);
+  if (reader_ && session_->core().is_needed()) reader_->on_peer_waiting(now);
   if (reader_) reader_->tick(now);
 }
 
@@ -143,8 +144,8 @@ void BlobFetch::set_on_demand(bool is_on_demand) {
 }
 
 void BlobFetch::limit_sample_turn(Time now) {
-  const bool may_block_peers = undemanded_ && !session_->leases().share().empty() &&
-                               session_->swarm().has_incomplete_neighbour();
+  const bool may_block_peers =
+      undemanded_ && !session_->core().origin_share().empty() && session_->core().is_needed();
   blocks_peers_since_ = may_block_peers ? std::min(blocks_peers_since_, now) : kNever;
   if (!may_block_peers || now - blocks_peers_since_ < kMaxSampleTurn) return;
 
@@ -153,15 +154,15 @@ void BlobFetch::limit_sample_turn(Time now) {
 }
 
 void BlobFetch::give_up_turn() {
-  session_->leases().set_helping(false);
-  if (std::exchange(turn_, false)) session_->on_reading_failed();
+  session_->core().set_helping(false);
+  if (std::exchange(turn_, false)) session_->tell(&peer::Session::on_reading_failed);
 }
 
 // Programs can read at random places only if they need not wait for the check of the whole.
 void BlobFetch::update_shortcut(Time now) {
   if (!fallback_ || config_.awaits_check) return;
   if (!is_waiting_ || urgent_.empty()) return shortcut_.update(std::nullopt, now);
-  const peer::Swarm& swarm = session_->swarm();
+  const peer::Swarm& swarm = session_->core().swarm();
   const ChunkIndex chunk = urgent_.front();
   // The host whose turn it is may read on demand too, and then even the next chunk is far.
   const std::uint64_t lead = undemanded_ || has_yielded_ ? peer::kMinShortcutBytes : 0;
@@ -179,7 +180,7 @@ bool BlobFetch::bypasses_peers() const {
 Bitfield BlobFetch::wanted() const { return undemanded_ ? due() -= *undemanded_ : due(); }
 
 Bitfield BlobFetch::due() const {
-  const peer::Swarm& swarm = session_->swarm();
+  const peer::Swarm& swarm = session_->core().swarm();
   if (bypasses_peers()) return Bitfield(layout_.chunk_count(), true) -= swarm.have();
   Bitfield chunks(layout_.chunk_count());
   if (reading_ == Reading::kUrgent) {
@@ -193,7 +194,7 @@ Bitfield BlobFetch::due() const {
     for (ChunkIndex chunk = urgent_.front(); layout_.offset_of(chunk) < end; ++chunk) add(chunk);
     return chunks;
   }
-  const peer::Lease share = session_->leases().share();
+  const peer::Lease share = session_->core().origin_share();
   for (auto chunk = swarm.next_nowhere(share.first); chunk && *chunk < share.end;
        chunk = swarm.next_nowhere(*chunk + 1))
     chunks.set(*chunk);
@@ -204,7 +205,8 @@ Bitfield BlobFetch::due() const {
 
 void BlobFetch::update_reader() {
   const Reading reading = !fallback_ ? Reading::kNothing
-                          : !session_->leases().share().empty() || bypasses_peers() ? Reading::kRest
+                          : !session_->core().origin_share().empty() || bypasses_peers()
+                              ? Reading::kRest
                           : shortcut_.is_active() && !failure_ ? Reading::kUrgent
                                                                : Reading::kNothing;
   if (std::exchange(reading_, reading) != reading) reader_.reset();
@@ -234,7 +236,7 @@ void BlobFetch::on_read(ChunkIndex chunk) {
 
 void BlobFetch::on_chunk(ChunkIndex chunk) {
   peer_chunks_ += !proofs_->find(chunk)->is_own;
-  if (const Bitfield& have = session_->swarm().have(); have.count() % kChunksPerCheck == 0)
+  if (const Bitfield& have = session_->core().swarm().have(); have.count() % kChunksPerCheck == 0)
     check_->advance(have);
   const Time now = net::Loop::now();
   if (now < next_look_) return;
@@ -327,7 +329,7 @@ void BlobFetch::apply(const CheckNote& note) {
 
 void BlobFetch::end_check() {
   // A peer without an edition cannot tell two versions of an object with one ETag apart.
-  const bool doubts_etags = session_->has_met_undated_peer() && !proofs_->signers().empty();
+  const bool doubts_etags = session_->core().has_met_undated_peer() && !proofs_->signers().empty();
   check_->check_rest(doubts_etags, [this](const Status& read) {
     if (!read) return on_checked_(read);
     digest_ = check_->sha256();

@@ -34,7 +34,7 @@ class BlobSupply final : public Supply {
   }
 
   void begin() override {
-    download.session().set_manifest_known();
+    download.session().core().set_manifest_known();
     Bytes encoded = encode_manifest(blob_.manifest());
     auto decoded = decode_manifest(encoded);
     if (download.take_manifest(std::move(decoded), std::move(encoded), false)) reuse();
@@ -56,8 +56,9 @@ class BlobSupply final : public Supply {
     redirect_spoiled_reads();
     blob_.set_urgent(chunks, only);
     blob_.set_on_demand(is_sampled);
-    if (blob_.is_origin_only()) return download.session().set_reading({}, true);
-    download.session().set_reading(chunks, only);
+    if (blob_.is_origin_only())
+      return download.session().tell(&peer::Session::set_reading, std::vector<ChunkIndex>(), true);
+    download.session().tell(&peer::Session::set_reading, chunks, only);
   }
 
   void check(OnDone done) override {
@@ -92,7 +93,7 @@ class BlobSupply final : public Supply {
 
   bool keeps_data() const override {
     const node::SwarmSession& session = download.session();
-    const bool has_fetched = session.running() && !session.swarm().have().none();
+    const bool has_fetched = session.core().running() && !session.core().swarm().have().none();
     return blob_.is_resumable() && (has_fetched || !disk_.store()->resumed().none());
   }
 
@@ -201,7 +202,8 @@ class BlobSupply final : public Supply {
   // See Reader::Config::read_directly.
   void redirect_spoiled_reads() {
     const auto verdict = [this](ChunkIndex chunk, Time&) -> std::optional<Error> {
-      if (!blob_.is_spoiled(chunk) || download.session().swarm().next_nowhere(chunk) != chunk)
+      if (!blob_.is_spoiled(chunk) ||
+          download.session().core().swarm().next_nowhere(chunk) != chunk)
         return std::nullopt;
       return corrupt_error(Cause::kSourceChanged, "an object has changed since the listing");
     };
@@ -221,7 +223,7 @@ class BlobSupply final : public Supply {
         consumer->warn(entry.record.name + ": " + warning);
     consumers.set_checked();
     // The holder of a replica has no listing.
-    if (entry.record.blob()->edition == 0) edit.set_edition(download.session().edition());
+    if (entry.record.blob()->edition == 0) edit.set_edition(download.session().core().edition());
   }
 
   BlobFetch& blob_;

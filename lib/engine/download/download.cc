@@ -72,7 +72,7 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
   node.announce(*swarm_, context.network.owners_of(entry_.record));
   for (const HostPort& seeder : entry_.record.seeders)
     context.loop.resolve(seeder, lifetime_.guard([this](Result<std::vector<Endpoint>> found) {
-      if (found && !disk_.is_closed()) session().add_candidates(*found, true);
+      if (found && !disk_.is_closed()) session().tell(&peer::Session::add_seeders, *found);
     }));
 
   if (const auto offering = consumers.all(&Consumer::offers_older); !offering.empty())
@@ -133,7 +133,7 @@ bool Download::take_manifest(Result<Manifest> decoded, Bytes encoded, bool must_
   edit_.set_manifest(std::make_shared<const Manifest>(*std::move(decoded)), must_save);
   phase_ = Phase::kOpening;
   meter_.on_manifest(*entry_.manifest);
-  if (meter_.layout().total_bytes > peer::kMaxRampBytes) session().end_ramp();
+  if (meter_.layout().total_bytes > peer::kMaxRampBytes) session().tell(&peer::Session::end_ramp);
   destination_->on_manifest();
   if (must_save && context_.cache)
     context_.cache->change([id = entry_.record.content, encoded](const Catalog& catalog) {
@@ -183,7 +183,7 @@ void Download::start_transfer(const std::shared_ptr<net::ContentIo>& io, Bitfiel
   phase_ = Phase::kTransfer;
   session().start(io, std::move(have), disk_.wanted());
   on_started();
-  if (session().swarm().is_done()) finish();
+  if (session().core().swarm().is_done()) finish();
 }
 
 void Download::on_chunk(ChunkIndex chunk) {
@@ -232,7 +232,7 @@ bool Download::needs_restart() const {
 
 void Download::steer() {
   if (was_cancelled_ || !consumers_.is_readable()) return;
-  if (takes_only_part()) return session().set_priority(priority_of(consumers_, {}));
+  if (takes_only_part()) return session().core().set_priority(priority_of(consumers_, {}));
   if (disk_.state() == DiskState::kClosed) {
     if (disk_.is_partial() && !destination_->is_measuring() && !needs_restart() &&
         consumers_.need(false).is_blocked)
@@ -253,7 +253,7 @@ void Download::steer() {
          chunk = parts.next_set_not_in(consumers_.have(), chunk + 1))
       need.chunks.push_back(chunk);
   }
-  session().set_priority(priority_of(consumers_, need));
+  session().core().set_priority(priority_of(consumers_, need));
   supply_->set_reading(std::move(need.chunks), on_demand || need.is_pressing, is_sampled);
 }
 
@@ -261,9 +261,9 @@ void Download::tick() {
   const Time now = net::Loop::now();
   swarm_->refresh(context_.network.node().owner_service());
   const Duration interval = supply_->tick(now);
-  session().set_stall_timeout(consumers_.shortest_timeout());
+  session().core().set_stall_timeout(consumers_.shortest_timeout());
   const StallDetector::Observation seen = observe();
-  meter_.on_received(seen.received_bytes - session().manifest_bytes(), now);
+  meter_.on_received(seen.received_bytes - session().core().manifest_bytes(), now);
   stalls_.observe(seen, now);
   if (!stalls_.is_hopeful())
     stalls_.set_search(search_state(*swarm_, entry_.record, context_.network));
@@ -277,19 +277,11 @@ void Download::tick() {
   report_progress();
   complete_parts();
   steer();
-  if (phase_ == Phase::kTransfer) disk_.checkpoint(session().swarm().have(), false);
+  if (phase_ == Phase::kTransfer) disk_.checkpoint(session().core().swarm().have(), false);
 }
 
 StallDetector::Observation Download::observe() const {
-  StallDetector::Observation seen{phase_, session().received_bytes() + session().manifest_bytes()};
-  seen.peers = session().neighbours();
-  seen.has_source = session().running() ? session().swarm().has_useful_neighbour()
-                                        : session().has_informed_neighbour();
-  seen.has_live_source = session().book().has_live_source(net::Loop::now());
-  if (session().running()) {
-    seen.verified_chunks = session().swarm().have().count();
-    seen.is_queued = session().swarm().is_deferred();
-  }
+  StallDetector::Observation seen = observe_session(session().core(), phase_, net::Loop::now());
   seen.is_refused = std::ranges::any_of(swarm_->announcers(), &node::AnnounceClient::any_refused);
   supply_->describe(seen);
   return seen;
@@ -353,7 +345,7 @@ void Download::complete_parts() {
     if (!consumer->chunks || !consumer->is_open()) continue;
     if (consumer->chunks->has_any_not_in(disk_.synced())) {
       if (phase_ == Phase::kTransfer && !consumer->chunks->has_any_not_in(consumers_.have()))
-        disk_.checkpoint(session().swarm().have(), true);
+        disk_.checkpoint(session().core().swarm().have(), true);
       continue;
     }
 
@@ -415,11 +407,12 @@ void Download::finish() {
   phase_ = Phase::kFinishing;
   const auto commit = [this] {
     // Chunks that also hold unselected files cannot be served once those are gone.
-    if (disk_.store()->part() != nullptr) session().drop_chunks(disk_.store()->dropped());
+    if (disk_.store()->part() != nullptr)
+      session().tell(&peer::Session::drop_chunks, disk_.store()->dropped());
     swarm_->refresh(context_.network.node().owner_service());
-    disk_.commit(session().swarm().have());
+    disk_.commit(session().core().swarm().have());
   };
-  if (disk_.leaves_partial(session().swarm().have())) return commit();
+  if (disk_.leaves_partial(session().core().swarm().have())) return commit();
   supply_->check([this, commit](const Status& checked) {
     if (checked) return commit();
     const Error& why = checked.error();
@@ -479,14 +472,14 @@ FetchSample Download::sample() const {
     sample.search = search.text();
     sample.unreadable_peer = search.unreadable;
   }
-  if (!session().running()) return sample;
+  if (!session().core().running()) return sample;
   const FetchProgress now = progress();
   sample.bytes_verified = now.bytes_verified;
   sample.bytes_total = now.bytes_total;
   sample.chunk_bytes = entry_.manifest->chunk_bytes;
-  sample.peer_bytes = session().received_bytes();
+  sample.peer_bytes = session().core().received_bytes();
   sample.peers = session().peer_samples();
-  sample.awaits_reads = session().awaits_reads();
+  sample.awaits_reads = session().core().awaits_reads();
   return sample;
 }
 

@@ -34,14 +34,14 @@ class LinkSupply final : public Supply {
   using Supply::Supply;
 
   void configure(node::SessionConfig& config, node::SessionHandlers& handlers) override {
-    config.book.ramps = !consumers.any(is_impatient);
+    config.may_ramp = !consumers.any(is_impatient);
     handlers.on_manifest = [this](Bytes encoded) { decode(std::move(encoded)); };
   }
 
   void begin() override {
     if (download.older_from()) add_older(download.older_from()->request.older, Need::kRequired);
     if (Bytes manifest = known_manifest(); !manifest.empty()) {
-      download.session().set_manifest_known();
+      download.session().core().set_manifest_known();
       decode(std::move(manifest));
     }
   }
@@ -56,7 +56,7 @@ class LinkSupply final : public Supply {
   }
 
   void set_reading(std::vector<ChunkIndex> chunks, bool only, bool) override {
-    download.session().set_reading(chunks, only);
+    download.session().tell(&peer::Session::set_reading, chunks, only);
     if (repeats_) repeats_->set_reading(std::move(chunks), only);
   }
 
@@ -77,7 +77,7 @@ class LinkSupply final : public Supply {
   }
 
   bool is_offered(ChunkIndex chunk) const override {
-    return download.session().swarm().next_nowhere(chunk) != chunk;
+    return download.session().core().swarm().next_nowhere(chunk) != chunk;
   }
 
   void describe(StallDetector::Observation& seen) const override {

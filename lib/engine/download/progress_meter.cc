@@ -35,16 +35,17 @@ FetchProgress ProgressMeter::progress(const node::SwarmSession& session, Time no
   progress.bytes_older += session.known_bytes();
   progress.bytes_reused += progress.bytes_zero + progress.bytes_older;
   progress.bytes_repeated = session.repeated_bytes();
-  progress.bytes_fetched = session.received_bytes();
+  progress.bytes_fetched = session.core().received_bytes();
   progress.bytes_wire = session.wire_bytes();
-  if (session.running())
-    progress.bytes_verified = bytes_of_chunks(layout_, session.swarm().have()) - unwanted_bytes_;
-  if (session.running()) progress.bytes_in_flight = session.swarm().bytes_in_flight();
+  if (session.core().running())
+    progress.bytes_verified =
+        bytes_of_chunks(layout_, session.core().swarm().have()) - unwanted_bytes_;
+  if (session.core().running()) progress.bytes_in_flight = session.core().swarm().bytes_in_flight();
   progress.rate = rates_.now();
-  progress.peers = session.neighbours();
-  progress.peers_met = session.peers_met();
+  progress.peers = session.core().neighbours();
+  progress.peers_met = session.core().peers_met();
   progress.elapsed = now - started_;
-  if (session.running() && progress.bytes_fetched > 0)
+  if (session.core().running() && progress.bytes_fetched > 0)
     progress.courtesy =
         peer::courtesy_after(now - transfer_started_,
                              static_cast<double>(progress.bytes_fetched) / layout_.usual_length());

@@ -54,7 +54,7 @@ void RepeatFill::stop() {
 }
 
 void RepeatFill::on_list(const RepeatList& list) {
-  const peer::Swarm& swarm = session_.swarm();
+  const peer::Swarm& swarm = session_.core().swarm();
   const ChunkIndex count = missing_.size();
   RepeatPlan::Chunks chunks{swarm.have(), missing_, Bitfield(count)};
   for (ChunkIndex chunk = 0; chunk < count; ++chunk)
@@ -83,7 +83,7 @@ void RepeatFill::on_list(const RepeatList& list) {
     else if (held.test(chunk))
       composable_.set(chunk);
   }
-  session_.hold(std::move(held), reuse.partial());
+  session_.tell(&peer::Session::hold, std::move(held), reuse.partial());
   serve_readers();
   compose_next();
 }
@@ -96,7 +96,7 @@ void RepeatFill::on_chunk(ChunkIndex chunk) {
     if (plan_->reuse->whole().test(dependent))
       composable_.set(dependent);
     else
-      session_.release(dependent, peer::ReleaseAs::kPartial);
+      session_.tell(&peer::Session::release, dependent, peer::ReleaseAs::kPartial);
   }
   compose_next();
 }
@@ -112,7 +112,7 @@ void RepeatFill::serve_readers() {
   if (!is_active()) return;
   std::set<ChunkIndex> more_urgent;
   const auto comes_first = [&](ChunkIndex source) {
-    return session_.swarm().have().test(source) || more_urgent.contains(source);
+    return session_.core().swarm().have().test(source) || more_urgent.contains(source);
   };
   std::vector<ChunkIndex> blocked;
   for (const ChunkIndex chunk : reading_) {
@@ -120,20 +120,21 @@ void RepeatFill::serve_readers() {
       blocked.push_back(chunk);
     more_urgent.insert(chunk);
   }
-  for (const ChunkIndex chunk : blocked) session_.release(chunk, peer::ReleaseAs::kWhole);
+  for (const ChunkIndex chunk : blocked)
+    session_.tell(&peer::Session::release, chunk, peer::ReleaseAs::kWhole);
 }
 
 void RepeatFill::tick(Time now) {
   if (!is_active()) return;
   serve_readers();
-  const peer::Swarm& swarm = session_.swarm();
+  const peer::Swarm& swarm = session_.core().swarm();
   const bool is_starved =
       plan_ && swarm.hunger() == peer::Hunger::kStarved && swarm.next_nowhere(0).has_value();
   starved_since_ = is_starved ? std::min(starved_since_, now) : kNever;
   if (!is_starved || now - starved_since_ < kSourceTimeout) return;
   for (ChunkIndex chunk = 0; chunk < sources_left_.size(); ++chunk)
     if (sources_left_[chunk] > 0 && is_held(chunk) && swarm.is_at_fetcher(chunk))
-      session_.release(chunk, peer::ReleaseAs::kWhole);
+      session_.tell(&peer::Session::release, chunk, peer::ReleaseAs::kWhole);
 }
 
 void RepeatFill::compose_next() {
@@ -170,7 +171,7 @@ void RepeatFill::on_composed(const std::vector<ChunkIndex>& batch,
   if (!composed) return failed_(composed.error());
   for (const ChunkIndex chunk : batch) {
     if (!is_active()) return;
-    if (session_.swarm().have().test(chunk)) continue;
+    if (session_.core().swarm().have().test(chunk)) continue;
     if (composed->test(chunk)) composed_bytes_ += io_->layout.length_of(chunk);
     session_.on_chunk_composed(chunk, composed->test(chunk));
   }

@@ -44,8 +44,8 @@ class RepeatFill {
   RepeatFill(node::SwarmSession& session, std::shared_ptr<const net::ContentIo> io,
              Bitfield missing, Checkpointer& disk, std::function<void(const Error&)> failed);
 
-  bool is_active() const { return !stop_.stop_requested() && session_.running(); }
-  bool is_held(ChunkIndex chunk) const { return session_.swarm().is_held(chunk); }
+  bool is_active() const { return !stop_.stop_requested() && session_.core().running(); }
+  bool is_held(ChunkIndex chunk) const { return session_.core().swarm().is_held(chunk); }
   void on_list(const RepeatList& list);
   void serve_readers();
   void compose_next();

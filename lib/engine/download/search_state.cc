@@ -14,9 +14,9 @@ PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& recor
   std::vector<HostPort> trackers = network.config().trackers;
   trackers.insert(trackers.end(), record.trackers.begin(), record.trackers.end());
   PeerSearch found{.trackers = trackers.size(),
-                   .peers = session.neighbours(),
+                   .peers = session.core().neighbours(),
                    .have_all_failed = true,
-                   .has_met_peer = session.ever_joined(),
+                   .has_met_peer = session.core().peers_met() > 0,
                    .has_link_secret = record.has_link_secret};
   std::set<HostPort> seen;  // a seeder is asked for other peers too
   std::map<HostPort, std::string> seeder_failures;
@@ -47,7 +47,7 @@ PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& recor
   for (const auto& [endpoint, failure] : session.failures()) {
     const HostPort where{endpoint.address.to_string(), endpoint.port};
     const bool is_full = failure.reason == peer::ByeReason::kFull;
-    if (session.book().is_lasting(endpoint)) {
+    if (session.core().is_seeder(endpoint)) {
       if (failure.reason || !seeder_failures.contains(where)) seeder_failures[where] = failure.text;
       found.is_seeder_full |= is_full;
     } else {

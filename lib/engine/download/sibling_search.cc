@@ -142,7 +142,7 @@ SiblingSearch::Wanted SiblingSearch::wanted() const {
   Wanted objects;
   for (std::uint64_t i = 0, end = 0; i < ids_->size(); ++i) {
     const std::uint64_t first = std::exchange(end, end + manifest.entries[i].size_bytes);
-    const ChunkIndex missing = session_.swarm().have().next_clear(layout.chunk_at(first));
+    const ChunkIndex missing = session_.core().swarm().have().next_clear(layout.chunk_at(first));
     if (first < end && layout.offset_of(missing) < end && !sources_->find(i).source)
       objects.emplace((*ids_)[i].key, i);
   }

@@ -5,6 +5,7 @@
 #include "base/counted.h"
 #include "base/units.h"
 #include "peer/origin_fallback.h"
+#include "peer/session.h"
 
 namespace p2p::engine {
 namespace {
@@ -129,6 +130,16 @@ std::optional<FetchWait> StallDetector::waiting(Duration timeout, Time since) co
     wait.gives_up_in =
         std::max(Duration::zero(), timeout - (now_ - std::max(last_hopeful_, since)));
   return wait;
+}
+
+StallDetector::Observation observe_session(const peer::Session& session, Phase phase, Time now) {
+  return {.phase = phase,
+          .received_bytes = session.received_bytes() + session.manifest_bytes(),
+          .verified_chunks = session.running() ? session.swarm().have().count() : 0,
+          .peers = session.neighbours(),
+          .has_source = session.has_useful_neighbour(),
+          .is_queued = session.running() && session.swarm().is_deferred(),
+          .has_live_source = session.has_live_source(now)};
 }
 
 }  // namespace p2p::engine

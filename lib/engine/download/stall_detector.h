@@ -16,6 +16,10 @@
 #include "engine/download/peer_search.h"
 #include "engine/fetch_progress.h"
 
+namespace p2p::peer {
+class Session;
+}
+
 namespace p2p::engine {
 
 // After a corrupt chunk or a changed source, a request waits only this long for an intact copy.
@@ -87,5 +91,8 @@ class StallDetector {
   std::string corruption_, source_change_;
   std::uint32_t verified_at_corruption_ = 0;
 };
+
+// The part of an observation that the peers account for.
+StallDetector::Observation observe_session(const peer::Session& session, Phase phase, Time now);
 
 }  // namespace p2p::engine

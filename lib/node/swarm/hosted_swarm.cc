@@ -17,14 +17,6 @@ std::uint64_t rate(std::uint64_t bytes, Duration span) {
                   tracker::kMaxReportedRate);
 }
 
-std::uint16_t permille_of(const peer::Swarm& swarm) {
-  const Bitfield& have = swarm.have();
-  // See tracker::is_finished_part().
-  if (have.size() == 0 || swarm.is_done()) return tracker::kFullPermille;
-  return static_cast<std::uint16_t>(std::uint64_t{have.count()} * tracker::kFullPermille /
-                                    have.size());
-}
-
 bool has_tracker_outage(const OwnerConnections& owners) {
   return std::ranges::any_of(owners.tracker_checks(),
                              [](const auto& each) { return each.second && !each.second->empty(); });
@@ -110,8 +102,8 @@ void HostedSwarm::add_listing(const Secret& psk) {
 // saved where it costs most, if a tracker or a member lists the content too.
 void HostedSwarm::update_seeders(Listing& listing) {
   if (!announced_at_ || announced_at_->seeders.empty()) return;
-  const bool is_done = session_.running() && session_.swarm().is_done();
-  const bool is_costly = session_.is_ramping() ||
+  const bool is_done = session_.core().running() && session_.core().swarm().is_done();
+  const bool is_costly = session_.core().is_ramping() ||
                          (is_done && owners_.size() > kMaxIdleOwners / (listing.seeders ? 1 : 2));
   const bool is_wanted = !is_costly || (listing.trackers.empty() && gossip_ == nullptr) ||
                          transport_.cluster_keys().is_current(listing.psk);
@@ -132,7 +124,7 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
   tracker::AnnouncerConfig config{.swarm = session_.id_under(listing.psk),
                                   .spread = spread,
                                   .listen_port = session_.config().listen_port,
-                                  .zone = session_.config().book.zone,
+                                  .zone = session_.config().zone,
                                   .advertised = session_.config().advertised};
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
@@ -155,17 +147,18 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
 }
 
 PayloadBytes HostedSwarm::payload() const {
-  return {session_.received_bytes(), session_.running() ? session_.swarm().stats().sent_bytes : 0};
+  return {session_.core().received_bytes(), session_.core().stats().sent_bytes};
 }
 
 tracker::Report HostedSwarm::report(bool with_name) {
   const net::ContentIo* content = session_.content();
-  if (!session_.running() || content == nullptr) return {};
-  const peer::Swarm& swarm = session_.swarm();
+  if (!session_.core().running() || content == nullptr) return {};
+  const peer::Swarm& swarm = session_.core().swarm();
   tracker::Report report =
-      report_.make(swarm.have(), content->layout.total_bytes, session_.received_bytes(),
+      report_.make(swarm.have(), content->layout.total_bytes, session_.core().received_bytes(),
                    swarm.stats().sent_bytes, net::Loop::now());
-  const std::string& name = session_.is_blob() ? session_.shown_name() : content->manifest->name;
+  const std::string& name =
+      session_.core().is_blob() ? session_.config().shown_name : content->manifest->name;
   if (with_name && name.size() <= tracker::kMaxReportNameBytes) report.name = name;
   return report;
 }
@@ -178,20 +171,18 @@ void HostedSwarm::rank_members() {
 
 void HostedSwarm::refresh(OwnerService* own_table) {
   for (Listing& listing : listings_) update_seeders(listing);
-  const peer::PeerBook& book = session_.book();
-  const bool starving = book.is_starving() && !book.is_ramping();
+  const peer::Standing standing = session_.core().standing();
   for (AnnounceClient& announcer : announcers_) {
-    announcer.set_reachable(book.is_reachable());
+    announcer.set_reachable(standing.is_reachable);
     if (sought_peers_ > 0) {
       announcer.set_progress(0, false);
       announcer.set_wanted(sought_peers_, true);
       continue;
     }
-    if (session_.running())
-      announcer.set_progress(permille_of(session_.swarm()), session_.swarm().complete());
-    announcer.set_wanted(session_.wanted(), starving);
+    if (session_.core().running()) announcer.set_progress(standing.permille, standing.is_complete);
+    announcer.set_wanted(standing.wanted_peers, standing.is_starving);
   }
-  if (own_table) tell_own_table(*own_table);
+  if (own_table) tell_own_table(*own_table, standing);
 }
 
 void HostedSwarm::expire_fetchers(const OwnerService* own_table) {
@@ -209,21 +200,20 @@ bool HostedSwarm::has_pending_result() const {
   return std::ranges::any_of(announcers_, &AnnounceClient::has_pending_result);
 }
 
-void HostedSwarm::tell_own_table(OwnerService& table) {
-  const bool complete = session_.running() && session_.swarm().complete();
+void HostedSwarm::tell_own_table(OwnerService& table, const peer::Standing& standing) {
+  const bool complete = standing.is_complete;
   // In steps of a percent, as owners tell it.
-  const std::uint16_t have = session_.running() ? permille_of(session_.swarm()) : 0;
+  const std::uint16_t have = standing.permille;
   if (own_entry_ == std::pair(complete, have / 10)) return;
   own_entry_ = {complete, have / 10};
   if (own_endpoints_.empty()) own_endpoints_ = session_.config().advertised;
   if (own_endpoints_.empty()) own_endpoints_ = reachable_endpoints(transport_.local());
   for (const Secret& psk : session_.psks())
-    table.set_self(session_.id_under(psk), own_endpoints_, complete, session_.config().book.zone,
-                   have);
+    table.set_self(session_.id_under(psk), own_endpoints_, complete, session_.config().zone, have);
 }
 
 void HostedSwarm::tell_whether_alone() {
-  if (!session_.is_blob()) return;
+  if (!session_.core().is_blob()) return;
   for (const AnnounceClient& announcer : announcers_)
     if (!announcer.knows_nobody()) return;
   session_.on_alone();

@@ -89,7 +89,8 @@ class HostedSwarm {
   bool has_pending_result() const;
   // It only serves a complete content, so refresh() rarely has news.
   bool is_settled() const {
-    return peer_handler_ == &session_ && session_.running() && session_.swarm().complete();
+    return peer_handler_ == &session_ && session_.core().running() &&
+           session_.core().swarm().complete();
   }
   // Once it is announced: for a blob, where nobody else is known there is no use in waiting for
   // somebody to read it.
@@ -118,7 +119,7 @@ class HostedSwarm {
   AnnounceClient& add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
                              std::size_t spread);
   Secret owner_psk(const Listing& listing) const;
-  void tell_own_table(OwnerService& table);
+  void tell_own_table(OwnerService& table, const peer::Standing& standing);
   tracker::Report report(bool with_name);
 
   net::Loop& loop_;

@@ -10,7 +10,7 @@ HostedSwarm& host_offer(Node& node, SessionConfig config, SessionHandlers handle
   if (!handlers.on_source_failed)
     handlers.on_source_failed = [](const Error& why) { net::log_warn(why.message); };
   HostedSwarm& swarm = node.host(std::move(config), std::move(handlers));
-  swarm.session().set_manifest_known();
+  swarm.session().core().set_manifest_known();
   return swarm;
 }
 

@@ -1,4 +1,4 @@
-// SessionScheduler: the node's peer::Scheduler, and the way to wake the sessions that it names.
+// SessionScheduler: the node's peer::HostState, and the way to wake the sessions that it names.
 #pragma once
 
 #include <cstdint>
@@ -9,13 +9,15 @@
 #include "base/bytes.h"
 #include "base/id.h"
 #include "net/loop.h"
-#include "peer/scheduler.h"
+#include "peer/host_state.h"
 
 namespace p2p::node {
 
 class SessionScheduler {
  public:
-  peer::Scheduler& core() { return core_; }
+  explicit SessionScheduler(const PeerId& self) : host_(self) {}
+
+  peer::HostState& host() { return host_; }
 
   // Tags sort by content id, so all hosts break ties alike.
   peer::SwarmTag add(const ContentId& content, std::function<void()> wake) {
@@ -29,20 +31,15 @@ class SessionScheduler {
   // After each input of a session. A woken session may call it again.
   void wake_sessions() {
     if (std::exchange(is_waking_, true)) return;
-    while (const auto tag = core_.poll_woken(net::Loop::now())) std::invoke(sessions_.at(*tag));
+    while (const auto tag = host_.scheduler.poll_woken(net::Loop::now()))
+      std::invoke(sessions_.at(*tag));
     is_waking_ = false;
   }
 
-  // Set when a blob has waited for peers and met none, as when the trackers are down or list only
-  // dead hosts. Later blobs then go to their origins sooner, until one of them meets a peer.
-  bool are_peers_missing() const { return are_peers_missing_; }
-  void set_peers_missing(bool are_missing) { are_peers_missing_ = are_missing; }
-
  private:
-  peer::Scheduler core_;
+  peer::HostState host_;
   std::map<peer::SwarmTag, std::function<void()>> sessions_;
   bool is_waking_ = false;
-  bool are_peers_missing_ = false;
 };
 
 }  // namespace p2p::node

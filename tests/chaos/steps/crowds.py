@@ -13,7 +13,7 @@ from tests.chaos.verdict import DEADLINE, EXIT_CODE, LIVENESS, check, eventually
 from tests.kit.harness import OK, UNREACHABLE
 
 CROWD = 25
-SLOTS = 18  # PeerBookConfig::max_neighbours
+SLOTS = 18  # Tuning::max_neighbours
 # A loaded machine can take five seconds to answer a crowd's handshakes. Only the latecomers need a timeout that is
 # shorter than their wait, which lasts until the source replaces a neighbour (kSettled, 10 s).
 STALL_TIMEOUT, LATECOMERS_STALL_TIMEOUT = 20, 8

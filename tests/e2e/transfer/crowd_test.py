@@ -15,7 +15,7 @@ from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, wait_until
 
 CROWD = 25
-SLOTS = 18  # PeerBookConfig::max_neighbours
+SLOTS = 18  # Tuning::max_neighbours
 # Below kSettled, after which a waiting host may get a slot, and well above a loaded machine's time for 25 handshakes.
 STALL_TIMEOUT = 9
 # The seeder sends one copy a second, so the closed hosts in its slots need two stall timeouts.

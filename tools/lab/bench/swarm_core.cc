@@ -1,11 +1,7 @@
-// The swarm core alone, on one core: how many inputs it takes a second, and what a pick of a chunk
-// costs. Prints one line of JSON: a list of one figure a round for each thing measured.
+// What a pick of a chunk costs, on one core. Prints one line of JSON: for each number of chunks, a
+// list of one figure a round.
 //
-// p2p-swarm-bench [PEERS [MIB [ROUNDS]]]
-//
-// The inputs are those that a seeder and a fetcher get in a simulated cluster: recorded there, and
-// told to fresh swarms here, which must do what the recorded ones did. An event is one input with
-// its actions drained.
+// p2p-swarm-bench [ROUNDS]
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
@@ -18,8 +14,6 @@
 #include "content/bitfield.h"
 #include "peer/availability.h"
 #include "peer/chunk_picker.h"
-#include "tools/lab/sim/tape.h"
-#include "tools/lab/sim/world.h"
 
 namespace {
 
@@ -34,33 +28,6 @@ class Stopwatch {
  private:
   std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
 };
-
-// Of the host in a cluster of that kind; told the same again, its swarm must do the same.
-sim::Tape record(const sim::Scenario& scenario, sim::HostIndex host) {
-  sim::Tape tape(host);
-  sim::World(scenario, &tape).run(std::chrono::hours(1));
-  sim::ActionHash done;
-  peer::Scheduler scheduler;
-  tape.play(*tape.make(scheduler), done);
-  if (done == tape.done()) return tape;
-  std::fprintf(stderr, "host %u, told the same again, does something else\n", host);
-  std::exit(1);
-}
-
-// Of as many plays as give a clock something to measure.
-double events_per_second(const sim::Tape& tape) {
-  constexpr std::size_t kEvents = 1'000'000;
-  std::size_t events = 0;
-  double seconds = 0;
-  for (; events < kEvents; events += tape.inputs()) {
-    peer::Scheduler scheduler;
-    const auto swarm = tape.make(scheduler);
-    const Stopwatch watch;
-    tape.play(*swarm, [](const peer::SwarmAction&) {});
-    seconds += watch.seconds();
-  }
-  return static_cast<double>(events) / seconds;
-}
 
 // A download of which only the choice of chunks is done. Each neighbour gets the chunks in an order
 // of its own, as fast as we do, and was up to kAhead of them ahead when we came.
@@ -139,30 +106,10 @@ double nanoseconds_per_pick(ChunkIndex chunks) {
 }  // namespace
 
 int main(int count, char** arguments) {
-  const auto argument = [&](int at, unsigned long otherwise) {
-    return count > at ? std::strtoul(arguments[at], nullptr, 10) : otherwise;
-  };
-  sim::Scenario plain;
-  plain.peers = static_cast<std::uint32_t>(argument(1, 100));
-  plain.chunk_bytes = 1 << 20;
-  plain.size_bytes = argument(2, 1000) * plain.chunk_bytes;
-  // The least chunks on links both fast and long: a thousand of them are on their way at once.
-  sim::Scenario far = plain;
-  far.chunk_bytes = kMinChunkBytes;
-  far.up = far.down = 10 * plain.up;
-  far.latency = std::chrono::milliseconds(50);
-  const sim::HostIndex seeder = plain.peers;
-  const sim::HostIndex fetcher = plain.peers / 2;
-  const std::pair<const char*, sim::Tape> tapes[] = {
-      {"seeder", record(plain, seeder)},
-      {"fetcher", record(plain, fetcher)},
-      {"fetcher far from others", record(far, fetcher)}};
   nlohmann::ordered_json json;
-  for (unsigned long round = argument(3, 5); round > 0; --round) {
-    for (const auto& [name, tape] : tapes)
-      json["events_per_s"][name].push_back(events_per_second(tape));
+  for (auto round = count > 1 ? std::strtoul(arguments[1], nullptr, 10) : 5; round > 0; --round) {
     for (const ChunkIndex chunks : {1'000, 10'000, 100'000})
-      json["pick_ns"][std::to_string(chunks)].push_back(nanoseconds_per_pick(chunks));
+      json[std::to_string(chunks)].push_back(nanoseconds_per_pick(chunks));
   }
   std::puts(json.dump().c_str());
 }

@@ -27,7 +27,7 @@ enum class EventKind : std::uint8_t {
   kProgress,      // a: end that sends
   kSendStopped,   // a: end that sends, b: chunk
   kUnreadable,    // a: end that sends, b: chunk
-  kClosed,        // a: end whose other side has closed, or did not answer the dial
+  kClosed,  // a: end whose other side has closed, or did not answer the dial; b: the CloseCause
   kSessionTimer,  // a: session
   kDialArrived,   // a: end that was dialled
   kArrive,        // a: host
@@ -46,7 +46,7 @@ enum class EventKind : std::uint8_t {
   kStartFetch,        // a: session
   kOwnerUnreachable,  // as kOwnerUp: the dial has timed out
   kMeterLink,         // a: link
-  kStallCheck,        // a: session, c: the host's life
+  kTick,              // a: session, c: the host's life
   kCount,
 };
 

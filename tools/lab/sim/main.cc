@@ -155,10 +155,10 @@ void add_options(CLI::App& app, Options& options) {
   app.add_option("--limit", options.limit_s, "fail after this many virtual seconds");
   app.add_option("--random", options.random_runs,
                  "run this many small random scenarios with faults instead, from --seed on");
-  app.add_option("--degree", s.degree, "neighbours that a peer dials")
+  app.add_option("--degree", s.tuning.degree, "neighbours that a peer dials")
       ->take_last()
       ->group("Schedule");
-  app.add_option("--max-neighbours", s.max_neighbours)->take_last()->group("Schedule");
+  app.add_option("--max-neighbours", s.tuning.max_neighbours)->take_last()->group("Schedule");
   app.add_option("--window", s.schedule.min_window_chunks)->take_last()->group("Schedule");
   add_parsed(app, "--window-bytes", "most bytes outstanding", size(s.schedule.max_window_bytes));
   add_parsed(app, "--window-time", "that a window must bridge besides round trips",

@@ -12,8 +12,8 @@
 #include "base/time.h"
 #include "content/bitfield.h"
 #include "content/layout.h"
-#include "peer/peer_book.h"
-#include "peer/swarm.h"
+#include "peer/swarm_types.h"
+#include "peer/tuning.h"
 
 namespace p2p::sim {
 
@@ -107,8 +107,7 @@ struct Scenario {
 
   // The product's own, for experiments.
   peer::SwarmConfig schedule;
-  std::size_t degree = peer::PeerBookConfig{}.degree;
-  std::size_t max_neighbours = peer::PeerBookConfig{}.max_neighbours;
+  peer::Tuning tuning;
 
   // Includes the late content, which has the last index.
   std::uint32_t content_count() const { return contents + (late_bytes > 0 ? 1 : 0); }

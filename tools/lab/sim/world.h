@@ -1,16 +1,15 @@
-// World: hosts that run the product's own cores (announcer, peer book, manifest fetch, swarm; the
-// seeders and the tracker an owner each) over simulated links, in virtual time. Everything follows
-// from the scenario and its seed.
+// World: hosts that run the product's own peer::Session and announcer (the seeders and the tracker
+// an owner each) over simulated links, in virtual time. Everything follows from the scenario and
+// its seed.
 //
 // A host runs one session for each content. Sessions have their own cores and connections, and
 // share the host's process, links and disk. world_hosts.cc starts and stops hosts.
 //
-// What stands for the product's shell is in world_sessions.cc (connections and messages),
-// world_owners.cc (discovery), world_data.cc (chunks on links and disks) and world_origin.cc (what
-// is read from an origin); world_faults.cc kills,
-// restarts and lies, and world_stalls.cc lets fetches give up. Handshakes and messages go ahead of
-// chunk data, and take their share of the links (ControlTraffic). A dial takes five latencies (TCP,
-// then the three handshake messages), and has the product's timeout.
+// What stands for the product's shell is in world_sessions.cc (actions and timers),
+// world_connections.cc (dials and messages), world_owners.cc (discovery), world_data.cc (chunks on
+// links and disks) and world_origin.cc (what is read from an origin); world_faults.cc kills,
+// restarts and lies. Handshakes and messages go ahead of chunk data, and take their share of the
+// links (ControlTraffic). A dial has the product's timeout.
 //
 // Everything that a core does is held against what it may do (Broken names what was broken):
 // - only verified chunks are advertised, and sent;
@@ -37,24 +36,16 @@
 #include "base/cache.h"
 #include "base/random.h"
 #include "content/bitfield.h"
-#include "peer/manifest_fetch.h"
-#include "peer/messages.h"
-#include "peer/origin_turn.h"
-#include "peer/peer_book.h"
-#include "peer/swarm.h"
+#include "engine/download/stall_detector.h"
+#include "peer/session.h"
 #include "tools/lab/sim/control_traffic.h"
 #include "tools/lab/sim/event_queue.h"
 #include "tools/lab/sim/links.h"
 #include "tools/lab/sim/scenario.h"
 #include "tools/lab/sim/sent_over_time.h"
 #include "tools/lab/sim/slots.h"
-#include "tools/lab/sim/tape.h"
 #include "tracker/announcer.h"
 #include "tracker/owner.h"
-
-namespace p2p::engine {
-class StallDetector;
-}
 
 namespace p2p::sim {
 
@@ -89,14 +80,13 @@ struct SessionReport {
 
 class World {
  public:
-  // `tape`: where one host's swarm is recorded; not owned.
-  explicit World(const Scenario& scenario, Tape* tape = nullptr);
+  explicit World(const Scenario& scenario);
   ~World();
   // Writes what happens to chunks and peers as lines of text, for plots; not owned.
   void set_trace(std::FILE* file) { trace_file_ = file; }
   // For tests of the checks, so that they can be a faulty core: what is done in place of each
-  // action of a swarm.
-  using Tamper = std::function<std::vector<peer::SwarmAction>(HostIndex, peer::SwarmAction&&)>;
+  // action of a session.
+  using Tamper = std::function<std::vector<peer::SessionAction>(HostIndex, peer::SessionAction&&)>;
   void set_tamper(Tamper tamper) { tamper_ = std::move(tamper); }
 
   // Until all who should are complete, or until `limit`. Throws Broken.
@@ -128,26 +118,24 @@ class World {
 
   // The state of a session that is lost when its host is killed.
   struct alignas(kCacheLineBytes) Core {
-    std::unique_ptr<peer::Swarm> swarm;             // from when the manifest is here
-    std::unique_ptr<peer::ManifestFetch> manifest;  // until then
-    std::unique_ptr<peer::PeerBook> book;
-    std::unique_ptr<tracker::Announcer> announcer;
-    std::uint32_t life = 0;
+    Core(peer::HostState& host, SessionIndex index, peer::SessionConfig config, Random random,
+         std::uint32_t of_life, Time now)
+        : life(of_life),
+          session(host, index, std::move(config), random, now),
+          stalls(peer::kSilentSourceTimeout, now),
+          started(now) {}
+
+    std::uint32_t life;
     std::uint32_t on_way = 0;       // chunks asked for and not here, of the giver's choice too
     std::uint32_t window_unit = 1;  // the bytes that one of them counts for
-    peer::Hunger hunger = peer::Hunger::kFed;
-    bool book_dirty = true;       // it may have actions,
-    bool announcer_dirty = true;  // and so may it; outer_wake is to be computed again
-    Time outer_wake = kNever;     // of both
-    Time wake_at = kNever;
-    std::unique_ptr<peer::OriginTurn> turn;         // where the content lies at an origin
-    std::optional<EndIndex> origin;                 // that sends to this host, while it reads
-    ChunkIndex read_from = 0;                       // what it reads next
-    Time next_look = kNever;                        // for chunks that are nowhere
-    std::vector<EndIndex> ends;                     // open ones
-    std::vector<std::uint32_t> owner_connections;   // of the announcer, by owner; 0: none
-    std::shared_ptr<engine::StallDetector> stalls;  // null if the fetch cannot give up
-    Time started{};
+    Time wake_at = kNever, announcer_wake_at = kNever;
+    peer::Session session;
+    std::unique_ptr<tracker::Announcer> announcer;
+    std::optional<EndIndex> origin;                // that sends to this host, while it reads
+    std::vector<EndIndex> ends;                    // open ones
+    std::vector<std::uint32_t> owner_connections;  // of the announcer, by owner; 0: none
+    engine::StallDetector stalls;
+    Time started;
   };
   struct alignas(kCacheLineBytes) Session {
     std::unique_ptr<Core> core;  // while it runs
@@ -156,13 +144,8 @@ class World {
     Bitfield verified;  // what is on its disk; empty until it has the manifest
     SessionReport report;
   };
-  // The state that a running host's sessions share. It outlives their cores.
-  struct Process {
-    peer::Scheduler scheduler;
-    PeerId id;
-  };
   struct alignas(kCacheLineBytes) Host {
-    std::unique_ptr<Process> process;  // while it is alive
+    std::unique_ptr<peer::HostState> process;  // while it is alive
     std::uint32_t rack = 0;
     LinkId up, down;
     std::uint32_t lives = 0;
@@ -189,8 +172,6 @@ class World {
     SessionIndex session;
     std::uint32_t life = 0;
     bool open = false;
-    bool joined = false;
-    bool dialled = false;    // by this side
     std::uint32_t told = 0;  // bytes of the first send that the receiver has been told of
     ChunkList expected;      // to be received here
     // What this side sends: the first of the queue is on the links.
@@ -202,10 +183,9 @@ class World {
     Time progress_at = kNever;        // its kProgress
     Time last_arrival = Time::min();  // of a message at this side
     Time last_sent = Time::min();     // messages of one moment share a packet
-    Time next_peers = Time::min();
-    Endpoint endpoint;  // where this side dialled
-    std::optional<peer::Chunks> early;
-    ChunkList dropped;  // may still come, and are thrown away
+    Endpoint endpoint;                // that was dialled
+    PeerId peer;                      // of the other side
+    ChunkList dropped;                // may still come, and are thrown away
     // Requests of this side for kAnyChunk that are not answered, and how many of them are
     // cancelled.
     std::uint32_t anys = 0, cancelled_anys = 0;
@@ -232,16 +212,6 @@ class World {
   // world.cc
   void dispatch(const Event& event);
   void add_content(ContentIndex index);
-  void start_session(SessionIndex index);
-  void start_swarm(SessionIndex index, Bitfield have);
-  // Also the other sessions of the host that its scheduler wakes.
-  void drain(SessionIndex index);
-  void drain_session(SessionIndex index);
-  bool drain_book(SessionIndex index);
-  bool drain_manifest(SessionIndex index);
-  void on_session_timer(SessionIndex index);
-  void act(SessionIndex index, peer::SwarmAction& action);
-  void completed(SessionIndex index);
   bool has_all_it_wants(SessionIndex index) const;
   void note(std::uint64_t value) {
     trace_hash_ = (trace_hash_ ^ value) * 0x100000001b3u;
@@ -261,10 +231,7 @@ class World {
   const Content& content_of(SessionIndex index) const {
     return contents_[sessions_[index].content];
   }
-  // Zero while the host is down.
-  PeerId id_at(EndIndex end) const {
-    return host_at(end).process ? host_at(end).process->id : PeerId{};
-  }
+  peer::Session& core_at(EndIndex end) const { return session_at(end).core->session; }
   // Faults spare a seeded content, since it may be the only copy.
   bool lies_at(EndIndex end) const {
     return host_at(end).report.liar && !session_at(end).report.seeds;
@@ -275,24 +242,6 @@ class World {
   Bitfield wanted_by(SessionIndex index) const;
   std::string name_of(SessionIndex index) const;
   std::string describe_session(SessionIndex index) const;
-
-  Tape* tape_of(SessionIndex index) const {
-    return tape_ != nullptr && tape_->host() == index ? tape_ : nullptr;
-  }
-  // Every input of a host's swarm comes in here.
-  template <typename... Parameters, typename... Arguments>
-  void tell_swarm(SessionIndex index, void (peer::Swarm::*input)(Parameters...),
-                  const Arguments&... arguments) {
-    (*sessions_[index].core->swarm.*input)(arguments..., now_);
-    if (Tape* tape = tape_of(index))
-      tape->add([=, now = now_](peer::Swarm& swarm) { (swarm.*input)(arguments..., now); });
-  }
-
-  // To tell it something.
-  static tracker::Announcer& announcer_of(Core& core) {
-    core.announcer_dirty = true;
-    return *core.announcer;
-  }
 
   // world_hosts.cc
   void on_arrive(HostIndex index);
@@ -305,21 +254,30 @@ class World {
 
   // world_fetch.cc
   void fetch_ahead() const;
-  const peer::Swarm* swarm_of(EndIndex end) const;
 
   // world_sessions.cc
-  void dial(SessionIndex index, const Endpoint& endpoint);
-  void on_dial_arrived(EndIndex end);
+  void launch(SessionIndex index);
+  void open_content(SessionIndex index);
+  // Also the other sessions of the host that its scheduler wakes.
+  void drain(SessionIndex index);
+  void carry_out_actions(SessionIndex index);
+  void on_wake(SessionIndex index);
+  void on_tick(SessionIndex index, std::uint32_t life);
+  void give_up(SessionIndex index);
+  void act(SessionIndex index, peer::SessionAction& action);
+  void send_manifest(EndIndex end, std::uint32_t offset);
+  void check_bye(EndIndex end, const peer::Bye& bye) const;
+  void completed(SessionIndex index);
+
+  // world_connections.cc
+  std::vector<Endpoint> seeder_endpoints() const;
+  void dial(SessionIndex index, const peer::Dial& call);
+  void on_dial_arrived(EndIndex index);
   void send(EndIndex from, peer::Message&& message);
-  void on_message(EndIndex end, peer::Message& message);
-  void on_join(EndIndex end);
-  void on_bye(EndIndex end, const peer::Bye& bye);
-  void enter_swarm(EndIndex end);
-  void say_bye(EndIndex end, peer::Bye bye);
-  void part(EndIndex end, bool for_good);
+  void deliver(EndIndex to, const peer::Message& message);
   void shut(EndIndex end);
   void close_end(EndIndex end);
-  void on_closed(EndIndex end);
+  void on_closed(EndIndex end, peer::CloseCause cause);
   void check_sent(EndIndex end, const peer::Message& message);
   bool has(SessionIndex session, ChunkIndex chunk) const {
     const Bitfield& verified = sessions_[session].verified;
@@ -341,16 +299,11 @@ class World {
   bool accept(HostIndex index);
   void on_meter_link(LinkId link);
 
-  // world_stalls.cc
-  void start_stall_checks(SessionIndex index);
-  void on_stall_check(SessionIndex index, std::uint32_t life);
-  void show_to_stall_detector(const Core& core) const;
-
   // world_owners.cc
   void start_owners();
   void start_announcer(SessionIndex index);
-  void tell_progress(SessionIndex index);
-  bool drain_announcer(SessionIndex index);
+  void refresh_announcer(SessionIndex index);
+  void drain_announcer(SessionIndex index);
   void leave_owner(Core& core, std::uint32_t owner);
   void drain_owner(std::uint32_t owner);
   void connect_owner(SessionIndex session, std::uint32_t owner);
@@ -370,6 +323,7 @@ class World {
   }
 
   // world_data.cc
+  void end_send(EndIndex end, ChunkIndex chunk, peer::SendResult result);
   void begin_send(EndIndex end, ChunkIndex chunk);
   void stop_send(EndIndex end, ChunkIndex chunk);
   void start_flow(EndIndex end);
@@ -395,10 +349,8 @@ class World {
   void check_window(SessionIndex session) const;
 
   // world_origin.cc
-  void start_turn(SessionIndex index);
-  bool drain_turn(SessionIndex index);
-  void look_for_missing(SessionIndex index);
-  void read_on(SessionIndex index);
+  void read_origin(SessionIndex index);
+  void read_on(SessionIndex index, ChunkIndex from);
   void end_reading(SessionIndex index);
   bool is_of_origin(EndIndex end) const {
     return scenario_.origin && session_at(end).host >= scenario_.peers;
@@ -443,7 +395,6 @@ class World {
   std::uint64_t received_bytes_ = 0, duplicate_bytes_ = 0;
   double cross_rack_bytes_ = 0;
   SentOverTime sent_over_time_;
-  Tape* tape_;
   std::FILE* trace_file_ = nullptr;
   Tamper tamper_;
 };

@@ -143,9 +143,13 @@ void World::on_flow_end(EndIndex index) {
   events_.push(arrival(index ^ 1), EventKind::kChunkArrived, index ^ 1, send.chunk,
                send.length - end.told);
   next_send(index);
-  if (is_of_origin(index)) return read_on(ends_[index ^ 1].session);
-  tell_swarm(end.session, &peer::Swarm::on_chunk_sent, index + 1, send.chunk);
-  drain(end.session);
+  if (is_of_origin(index)) return read_on(ends_[index ^ 1].session, send.chunk + 1);
+  end_send(index, send.chunk, peer::SendResult::kSent);
+}
+
+void World::end_send(EndIndex end, ChunkIndex chunk, peer::SendResult result) {
+  core_at(end).on_send_ended(end + 1, chunk, result, now_);
+  drain(ends_[end].session);
 }
 
 void World::on_progress(EndIndex index) {
@@ -161,7 +165,7 @@ void World::on_progress(EndIndex index) {
   }
   schedule_end(index);
   if (is_of_origin(index)) return;
-  tell_swarm(end.session, &peer::Swarm::on_send_progress, index + 1, send.chunk, out);
+  core_at(index).on_send_progress(index + 1, send.chunk, out, now_);
   drain(end.session);
 }
 
@@ -187,9 +191,8 @@ void World::stop_send(EndIndex index, ChunkIndex chunk) {
 void World::deliver_data(EndIndex to, ChunkIndex chunk, std::uint32_t bytes) {
   const End& end = ends_[to];
   if (!end.open || !is_alive(to) || is_of_origin(to ^ 1)) return;
-  tell_swarm(end.session,
-             contains(end.dropped, chunk) ? &peer::Swarm::on_dropped_data : &peer::Swarm::on_data,
-             to + 1, chunk, bytes);
+  const auto kind = contains(end.dropped, chunk) ? peer::DataKind::kDropped : peer::DataKind::kPart;
+  core_at(to).on_data(to + 1, chunk, bytes, kind, now_);
   drain(end.session);
 }
 
@@ -202,17 +205,17 @@ void World::on_chunk_arrived(EndIndex to, ChunkIndex chunk, std::uint32_t bytes)
   const bool dropped = erase(end.dropped, chunk);
   if (!dropped && !expect_no_more(to, chunk))
     broken(ends_[to ^ 1].session, absl::StrCat("it sends chunk ", chunk, ", not asked for"));
-  tell_swarm(end.session, dropped ? &peer::Swarm::on_dropped_data : &peer::Swarm::on_data, to + 1,
-             chunk, bytes);
+  core_at(to).on_data(to + 1, chunk, bytes,
+                      dropped ? peer::DataKind::kDropped : peer::DataKind::kLast, now_);
   drain(end.session);
-  if (dropped || !end.open || !is_alive(to)) return;
+  if (dropped) return;
   const bool corrupt = lies_at(to ^ 1);
   if (trace_file_ != nullptr && !corrupt)
     std::fprintf(trace_file_, "chunk %.9f %u %" PRIu64 " %u\n", to_seconds(now_.time_since_epoch()),
                  session_at(to).host, content_of(end.session).first_chunk + chunk,
                  session_at(to ^ 1).host);
   if (corrupt) {
-    tell_swarm(end.session, &peer::Swarm::on_chunk_corrupt, to + 1, chunk);
+    core_at(to).on_corrupt(to + 1, end.peer, chunk, now_);
     return drain(end.session);
   }
   if (scenario_.disk == 0) return on_verified(to, chunk, end.life);
@@ -228,8 +231,7 @@ void World::on_verified(EndIndex to, ChunkIndex chunk, std::uint32_t life) {
   Session& session = sessions_[end.session];
   if (!session.core || session.core->life != life) return;
   session.verified.set(chunk);
-  if (session.core->turn) session.core->turn->on_progress(now_);
-  tell_swarm(end.session, &peer::Swarm::on_chunk_verified, to + 1, chunk);
+  core_at(to).on_verdict(to + 1, chunk, peer::Verdict::kVerified, now_);
   drain(end.session);
 }
 

@@ -83,8 +83,7 @@ void World::restart(HostIndex index) {
 }
 
 void World::collect(Core& core) {
-  if (!core.swarm) return;
-  const peer::SwarmStats stats = core.swarm->stats();
+  const peer::SwarmStats stats = core.session.stats();
   received_bytes_ += stats.received_bytes;
   duplicate_bytes_ += stats.duplicate_bytes;
 }

@@ -10,8 +10,9 @@ namespace {
 constexpr std::size_t kEndAhead = 18;
 constexpr std::size_t kSessionAhead = 15;
 constexpr std::size_t kCoreAhead = 12;
-constexpr std::size_t kHandleAhead = 10;
 constexpr std::size_t kSwarmAhead = 8;
+// Of a Core, most events use only so much.
+constexpr std::size_t kHotCoreBytes = 4 * kCacheLineBytes;
 static_assert(kEndAhead < EventQueue::kAhead);
 
 bool is_of_end(const Event& event) {
@@ -19,11 +20,6 @@ bool is_of_end(const Event& event) {
 }
 
 }  // namespace
-
-const peer::Swarm* World::swarm_of(EndIndex end) const {
-  const Session& session = sessions_[ends_[end].session];
-  return session.core ? session.core->swarm.get() : nullptr;
-}
 
 void World::fetch_ahead() const {
   const auto with_end = [&](std::size_t ahead, auto&& step) {
@@ -47,7 +43,7 @@ void World::fetch_ahead() const {
     fetch_into_cache(&sessions_[ends_[end ^ 1].session], 2 * kCacheLineBytes);
   });
   with_end(kCoreAhead, [&](EndIndex end, const Event& event) {
-    fetch_into_cache(sessions_[ends_[end].session].core.get(), kCacheLineBytes);
+    fetch_into_cache(sessions_[ends_[end].session].core.get(), kHotCoreBytes);
     if (event.kind() == EventKind::kFlowEnd || event.kind() == EventKind::kChunkArrived) {
       fetch_into_cache(&host_at(end), kCacheLineBytes);
       fetch_into_cache(&host_at(end ^ 1), kCacheLineBytes);
@@ -56,11 +52,8 @@ void World::fetch_ahead() const {
     if (const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]))
       fetch_into_cache(have->chunks.data(), sizeof(ChunkIndex));
   });
-  with_end(kHandleAhead, [&](EndIndex end, const Event&) {
-    fetch_into_cache(swarm_of(end), sizeof(peer::Swarm));
-  });
   with_end(kSwarmAhead, [&](EndIndex end, const Event&) {
-    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch();
+    if (const Core* core = session_at(end).core.get()) core->session.prefetch();
   });
 }
 

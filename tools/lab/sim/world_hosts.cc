@@ -30,21 +30,22 @@ void World::on_arrive(HostIndex index) {
 // If the host is down, the fetch begins when it restarts.
 void World::start_fetch(SessionIndex index) {
   sessions_[index].report.started = now_;
-  if (hosts_[sessions_[index].host].process) start_session(index);
+  if (hosts_[sessions_[index].host].process) launch(index);
 }
 
 void World::start_host(HostIndex index) {
   Host& host = hosts_[index];
   P2P_CHECK(!host.process);
-  host.process = std::make_unique<Process>();
   ++host.lives;
   Random random = random_.fork(absl::StrCat("host ", index, " life ", host.lives));
-  for (std::uint8_t& byte : host.process->id.bytes) byte = static_cast<std::uint8_t>(random.next());
+  PeerId id;
+  for (std::uint8_t& byte : id.bytes) byte = static_cast<std::uint8_t>(random.next());
+  host.process = std::make_unique<peer::HostState>(id, scenario_.tuning);
   // A process that starts again listens on another port.
   host.endpoint.port = static_cast<std::uint16_t>(kFirstPort + host.lives % 10'000);
   for (ContentIndex content = 0; content < contents_.size(); ++content) {
     const SessionReport& report = session_report(index, content);
-    if (report.seeds || report.started != kNever) start_session(session_of(index, content));
+    if (report.seeds || report.started != kNever) launch(session_of(index, content));
   }
 }
 
@@ -58,8 +59,9 @@ void World::on_host_complete(HostIndex index) {
   Duration linger{};
   for (const SessionIndex session : running_sessions(index)) {
     const Core& core = *sessions_[session].core;
-    if (!core.swarm->has_incomplete_neighbour()) continue;
-    const Duration courtesy = peer::courtesy_after(now_ - core.started, core.swarm->have().count());
+    if (!core.session.is_needed()) continue;
+    const Duration courtesy =
+        peer::courtesy_after(now_ - core.started, sessions_[session].verified.count());
     linger = std::max(linger, scenario_.linger.value_or(courtesy));
   }
   events_.push(now_ + linger, EventKind::kLeave, index, 0, host.lives);
@@ -67,14 +69,12 @@ void World::on_host_complete(HostIndex index) {
 
 // A graceful exit: owners and neighbours are notified.
 void World::leave(HostIndex index) {
-  const std::vector<SessionIndex> running = running_sessions(index);
-  for (const SessionIndex session : running) {
-    announcer_of(*sessions_[session].core).stop(now_);
-    drain(session);
-  }
-  for (const SessionIndex session : running) {
-    const std::vector<EndIndex> ends = sessions_[session].core->ends;
-    for (const EndIndex end : ends) say_bye(end, {peer::ByeReason::kStopping, ""});
+  for (const SessionIndex session : running_sessions(index)) {
+    Core& core = *sessions_[session].core;
+    core.announcer->stop(now_);
+    drain_announcer(session);
+    core.session.stop(now_);
+    carry_out_actions(session);
   }
   end_process(index);
 }
@@ -84,10 +84,7 @@ void World::end_process(HostIndex index) {
   for (const SessionIndex session : running_sessions(index)) {
     Core& core = *sessions_[session].core;
     const std::vector<EndIndex> ends = core.ends;
-    for (const EndIndex end : ends) {
-      ends_[end].joined = false;
-      close_end(end);
-    }
+    for (const EndIndex end : ends) close_end(end);
     for (const std::uint32_t connection : core.owner_connections)
       if (connection != 0) drop_owner_connection(connection);
     collect(core);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "node/swarm/found_peers.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -63,16 +64,17 @@ void World::start_announcer(SessionIndex index) {
   core.owner_connections.resize(owner_count, 0);
   core.announcer = std::make_unique<tracker::Announcer>(
       config, random_.fork(absl::StrCat("announcer ", index, " life ", core.life)), now_);
-  tell_progress(index);
-  core.announcer->set_wanted(core.book->wanted(), now_);
+  refresh_announcer(index);
 }
 
-void World::tell_progress(SessionIndex index) {
+void World::refresh_announcer(SessionIndex index) {
   Core& core = *sessions_[index].core;
-  const bool is_done = core.swarm && core.swarm->is_done();
-  announcer_of(core).set_reachable(core.book->is_reachable());
-  core.announcer->set_progress(is_done ? tracker::kFullPermille : 0,
-                               is_done && core.swarm->complete(), now_);
+  const peer::Standing standing = core.session.standing();
+  core.announcer->set_reachable(standing.is_reachable);
+  core.announcer->set_progress(standing.permille, standing.is_complete, now_);
+  core.announcer->set_wanted(standing.wanted_peers, now_);
+  core.announcer->set_starving(standing.is_starving, now_);
+  drain_announcer(index);
 }
 
 void World::leave_owner(Core& core, std::uint32_t owner) {
@@ -80,11 +82,10 @@ void World::leave_owner(Core& core, std::uint32_t owner) {
   if (connection != 0) drop_owner_connection(connection);
 }
 
-bool World::drain_announcer(SessionIndex index) {
-  bool any = false;
+// The session is to be drained afterwards.
+void World::drain_announcer(SessionIndex index) {
   Core& core = *sessions_[index].core;
   while (auto action = core.announcer->poll_action()) {
-    any = true;
     if (const auto* connect = std::get_if<tracker::ConnectOwner>(&*action)) {
       connect_owner(index, connect->owner);
     } else if (const auto* disconnect = std::get_if<tracker::DisconnectOwner>(&*action)) {
@@ -97,19 +98,10 @@ bool World::drain_announcer(SessionIndex index) {
       const std::uint32_t connection = core.owner_connections[message->owner];
       if (connection != 0) send_owner(EventKind::kToOwner, connection, std::move(message->message));
     } else {
-      std::vector<Endpoint> near, far, sources;
-      for (const tracker::PeerRecord& peer : std::get<tracker::FoundPeers>(*action).peers) {
-        (peer.far ? far : near).push_back(peer.endpoint);
-        if (peer.complete) sources.push_back(peer.endpoint);
-      }
-      core.book->on_candidates(near, false, now_);
-      core.book->on_far_candidates(far, now_);
-      core.book->on_sources(sources);
-      core.book->on_seekers(near, now_);
-      core.book_dirty = true;
+      core.session.add_found(node::found_peers(std::get<tracker::FoundPeers>(*action).peers), now_);
     }
   }
-  return any;
+  core.announcer_wake_at = core.announcer->next_timeout();
 }
 
 void World::send_owner(EventKind kind, std::uint32_t id, tracker::Message message) {
@@ -140,16 +132,18 @@ void World::on_owner_up(SessionIndex index, std::uint32_t owner, std::uint32_t l
   if (!session.core || session.core->life != life) return;
   const OwnerNode& node = owners_[owner];
   if (!is_reached || node.owner == nullptr || (node.host && !accept(*node.host))) {
-    announcer_of(*session.core).on_owner_disconnected(owner, now_);
+    session.core->announcer->on_owner_disconnected(owner, now_);
+    drain_announcer(index);
     return drain(index);
   }
   owner_connections_.push_back({index, life, owner});
   const auto connection = static_cast<std::uint32_t>(owner_connections_.size());
   session.core->owner_connections[owner] = connection;
   const Host& host = hosts_[session.host];
-  owners_[owner].owner->on_connected(connection, host.process->id, host.endpoint.address, now_);
+  owners_[owner].owner->on_connected(connection, host.process->self, host.endpoint.address, now_);
   drain_owner(owner);
-  announcer_of(*session.core).on_owner_connected(owner, now_);
+  session.core->announcer->on_owner_connected(owner, now_);
+  drain_announcer(index);
   drain(index);
 }
 
@@ -160,7 +154,8 @@ void World::on_owner_gone(std::uint32_t id) {
   if (!session.core || session.core->life != connection.life) return;
   if (session.core->owner_connections[connection.owner] != id) return;
   session.core->owner_connections[connection.owner] = 0;
-  announcer_of(*session.core).on_owner_disconnected(connection.owner, now_);
+  session.core->announcer->on_owner_disconnected(connection.owner, now_);
+  drain_announcer(connection.session);
   drain(connection.session);
 }
 
@@ -197,10 +192,11 @@ void World::on_from_owner(const OwnerInFlight& message) {
   Session& session = sessions_[connection.session];
   if (!session.core || session.core->life != connection.life) return;
   if (session.core->owner_connections[connection.owner] != message.connection) return;
-  announcer_of(*session.core).on_message(connection.owner, message.message, now_);
+  session.core->announcer->on_message(connection.owner, message.message, now_);
   const auto* handout = std::get_if<tracker::Handout>(&message.message);
-  if (session.core->turn && handout != nullptr && handout->peers.empty())
-    session.core->turn->on_alone(now_);
+  if (scenario_.origin && handout != nullptr && handout->peers.empty())
+    session.core->session.on_alone(now_);
+  drain_announcer(connection.session);
   drain(connection.session);
 }
 
