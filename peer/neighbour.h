@@ -38,6 +38,10 @@ struct Ask {
   std::uint32_t bytes_left() const { return bytes - std::min(received_bytes, bytes); }
 };
 
+// kSeeder has joined complete, and still is. Its chunks are not counted in the Availability.
+// kReader reads the content from its origin, or has done so; see Swarm::set_filling().
+enum class Role : std::uint8_t { kSeeder, kReader, kFetcher };
+
 struct alignas(kCacheLineBytes) Neighbour {
   Neighbour(ConnectionId connection_id, const PeerId& peer_id, Time now)
       : last_heard(now),
@@ -62,13 +66,13 @@ struct alignas(kCacheLineBytes) Neighbour {
   // How many chunks it has no use for: those it has, and those it does not want.
   std::uint32_t settled() const { return have.count() + left_out.count(); }
   bool is_done() const { return ready && settled() == have.size(); }
-  // Whether it joined complete, or reads the origin.
-  bool is_source() const { return !counted || fills; }
+  bool awaits_origin() const { return role == Role::kReader && !have.all(); }
+  // Whether it has every chunk, or reads the missing ones from the origin.
+  bool offers_all() const { return role == Role::kReader || have.all(); }
   static Neighbour& of(UploadClient& client) { return *static_cast<Neighbour*>(client.owner); }
 
   // What is looked at in all neighbours for nearly every input: together, in two cache lines.
-  // `ready`: it sent Chunks. `counted`: its chunks are in the availability one by one (a neighbour
-  // that came complete is not counted at all).
+  // `ready`: it sent Chunks.
   std::uint64_t nothing_at = 0;   // the swarm's opening count when it had nothing open to ask for
   Time not_before = Time::min();  // it is busy: no request before this
   double speed = 0;               // requests a second that it serves, to all; 0: not known
@@ -79,12 +83,11 @@ struct alignas(kCacheLineBytes) Neighbour {
   std::uint32_t told_load = 0;        // our load as it last heard it
   ConnectionUse use = ConnectionUse::kFirst;
   bool ready = false;
-  bool counted = false;
-  bool is_local = false;         // see Swarm::set_local()
-  bool any_refused = false;      // it had nothing to choose for us
-  bool fills = false;            // it reads the content from elsewhere: see Swarm::set_filling()
-  bool source_reported = false;  // Problem::kSourceChanged, once
-  bool cannot_read = false;      // it failed to read a chunk, and has sent no data since
+  Role role = Role::kSeeder;
+  bool is_local = false;               // see Swarm::set_local()
+  bool any_refused = false;            // it had nothing to choose for us
+  bool source_reported = false;        // Problem::kSourceChanged, once
+  bool cannot_read = false;            // it failed to read a chunk, and has sent no data since
   bool read_failure_reported = false;  // Problem::kUnreadable, once
   std::uint32_t idle_rejects = 0;      // since the last whole chunk
   ChunkIndex cursor = 0;               // the picker's

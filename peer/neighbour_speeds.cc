@@ -35,7 +35,7 @@ void NeighbourSpeeds::learn(Neighbour& neighbour, const Ask& ask, Time now, bool
   double& speed = neighbour.speed;
   Duration took = now - ask.asked_at;
   // A chunk that came late but fast has waited for other contents, which says nothing of the next.
-  const bool is_busy_source = neighbour.is_source() && neighbour.load > 0;
+  const bool is_busy_source = neighbour.role != Role::kFetcher && neighbour.load > 0;
   if (is_busy_source && !is_unfinished && came_late_but_fast(ask, now)) return forget(neighbour);
   const double sample = std::max(to_seconds(took), 1e-6) / ask.queue;
   double seconds = sample;
@@ -65,7 +65,7 @@ double NeighbourSpeeds::expected_seconds(const Neighbour& neighbour) const {
 
 double NeighbourSpeeds::cost(const Neighbour& neighbour) const {
   double queue = kOwnWeight * static_cast<double>(neighbour.asks.size()) + neighbour.load + 1;
-  if (neighbour.have.all() || neighbour.fills) queue *= kSeederDiscount;
+  if (neighbour.offers_all()) queue *= kSeederDiscount;
   const double same = kSameSpeed * mean();
   if (neighbour.speed == 0 || neighbour.speed >= same) return queue;
   return queue * same / neighbour.speed;

@@ -14,9 +14,10 @@ Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Time 
 }
 
 void Neighbourhood::remove(Neighbour& neighbour) {
-  seeders_ -= neighbour.ready && !neighbour.counted && neighbour.use == ConnectionUse::kFirst;
+  seeders_ -=
+      neighbour.ready && neighbour.role == Role::kSeeder && neighbour.use == ConnectionUse::kFirst;
   set_use(neighbour, ConnectionUse::kFirst);
-  if (neighbour.counted) {
+  if (neighbour.role != Role::kSeeder) {
     settled_sum_ -= neighbour.settled();
     --fetchers_;
     const Bitfield& had = neighbour.have;
@@ -44,7 +45,7 @@ void Neighbourhood::add_chunk(Neighbour& neighbour, ChunkIndex chunk) {
   if (!neighbour.have.set(chunk)) return;
   const bool was_settled = neighbour.left_out.size() > 0 && neighbour.left_out.reset(chunk);
   neighbour.uploads.held = neighbour.settled();
-  if (neighbour.counted) {
+  if (neighbour.role != Role::kSeeder) {
     settled_sum_ += !was_settled;
     availability_.add(chunk);
   }
@@ -56,7 +57,7 @@ void Neighbourhood::add_chunk(Neighbour& neighbour, ChunkIndex chunk) {
 void Neighbourhood::remove_chunk(Neighbour& neighbour, ChunkIndex chunk) {
   if (!neighbour.have.reset(chunk)) return;
   neighbour.uploads.held = neighbour.settled();
-  if (!neighbour.counted) return count_as_fetcher(neighbour);
+  if (neighbour.role == Role::kSeeder) return count_as_fetcher(neighbour);
   --settled_sum_;
   availability_.remove(chunk);
 }
@@ -66,7 +67,7 @@ void Neighbourhood::set_wanted(Neighbour& neighbour, const Bitfield& wanted) {
   for (ChunkIndex chunk = wanted.next_clear(0); chunk < wanted.size();
        chunk = wanted.next_clear(chunk + 1))
     if (settled.set(chunk)) left_out.set(chunk);
-  if (neighbour.counted)
+  if (neighbour.role != Role::kSeeder)
     settled_sum_ += left_out.count() - std::uint64_t{neighbour.left_out.count()};
   neighbour.left_out = std::move(left_out);
   neighbour.uploads.held = neighbour.settled();
@@ -74,7 +75,7 @@ void Neighbourhood::set_wanted(Neighbour& neighbour, const Bitfield& wanted) {
 }
 
 void Neighbourhood::count_as_fetcher(Neighbour& neighbour) {
-  neighbour.counted = true;
+  neighbour.role = Role::kFetcher;
   seeders_ -= neighbour.use == ConnectionUse::kFirst;
   ++fetchers_;
   settled_sum_ += neighbour.settled();

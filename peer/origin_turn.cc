@@ -37,7 +37,7 @@ void OriginTurn::tell(const Source& source, std::optional<ConnectionId> but) {
 
 void OriginTurn::on_connected(ConnectionId connection, const PeerId& peer, Time now) {
   neighbours_[connection] = peer;
-  if (is_source()) {
+  if (sends_beats()) {
     next_beat_ = std::min(next_beat_, now + kSourceBeat);
     say(connection, {self_, std::max(beat_, 1u)});
   } else if (has_source(now)) {
@@ -66,7 +66,7 @@ void OriginTurn::on_source(ConnectionId connection, const Source& source, Time n
   if (is_known && source.beat <= heard_->beat) return;
   // The lowest of those that are there counts; a peer that has gone frees space for any.
   if (!is_known && has_source(now) && heard_->peer < source.peer) return;
-  if (is_source() && self_ < source.peer) return;  // it hears of us with our next beat
+  if (sends_beats() && self_ < source.peer) return;  // it hears of us with our next beat
   heard_ = Heard{source.peer, source.beat, said, said + kSourceSilent};
   vacant_ = heard_->until;
   is_first_ = false;
@@ -114,7 +114,7 @@ void OriginTurn::stop() {
 // Neighbours with lower ids come first, except those that arrived while the first peer was opening
 // its store: they are waiting for it.
 Time OriginTurn::own_turn() const {
-  if (!may_read_ || !missing_ || is_source()) return kNever;
+  if (!may_read_ || !missing_ || sends_beats()) return kNever;
   const Time earliest = std::max(vacant_, retry_at_);
   if (is_first_) return earliest;
   const auto before = std::count_if(neighbours_.begin(), neighbours_.end(),
@@ -131,22 +131,22 @@ void OriginTurn::begin(Time now) {
 }
 
 Time OriginTurn::next_timeout() const {
-  const Time beat = is_source() && !neighbours_.empty() ? next_beat_ : kNever;
-  const Time idle = missing_ && heard_ && !is_source() ? progress_ + kSourceIdle : kNever;
+  const Time beat = sends_beats() && !neighbours_.empty() ? next_beat_ : kNever;
+  const Time idle = missing_ && heard_ && !sends_beats() ? progress_ + kSourceIdle : kNever;
   return std::min({beat, own_turn(), idle});
 }
 
 void OriginTurn::on_timeout(Time now) {
   // A source that is gone must not keep next_timeout() in the past.
   if (!has_source(now) && now - progress_ >= kSourceIdle) progress_ = now;
-  if (missing_ && has_source(now) && !is_source() && now - progress_ >= kSourceIdle) {
+  if (missing_ && has_source(now) && !sends_beats() && now - progress_ >= kSourceIdle) {
     if (idle_.size() == kMaxIdleSources) idle_.clear();
     idle_.insert(heard_->peer);
     heard_.reset();
     vacant_ = progress_ = now;
   }
   if (now >= own_turn()) begin(now);
-  if (!is_source() || now < next_beat_) return;
+  if (!sends_beats() || now < next_beat_) return;
   next_beat_ = now + kSourceBeat;
   // A lower one speaks for all; but who reads is to be asked for chunks, and so speaks for itself.
   if (!reading_ && has_source(now) && heard_->peer < self_) return;

@@ -81,7 +81,7 @@ class OriginTurn {
     Time said;   // by the peer itself
     Time until;  // it counts as there
   };
-  bool is_source() const { return reading_ || complete_; }
+  bool sends_beats() const { return reading_ || complete_; }
   bool has_source(Time now) const { return heard_ && now < heard_->until; }
   void say(ConnectionId connection, const Source& source);
   void tell(const Source& source, std::optional<ConnectionId> but = {});

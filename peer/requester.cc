@@ -193,8 +193,8 @@ void Requester::fill_window(Time now) {
 // A source that others depend on must never run out of requests. It orders its contents itself.
 bool Requester::feeds_swarm(const Neighbour& neighbour) const {
   const Neighbourhood& neighbours = state_.neighbours;
-  if (neighbour.fills && !neighbour.have.all()) return true;
-  return neighbour.is_source() && neighbour.asks.empty() &&
+  if (neighbour.awaits_origin()) return true;
+  return neighbour.role != Role::kFetcher && neighbour.asks.empty() &&
          neighbours.fetchers() > neighbours.seeders();
 }
 
@@ -206,7 +206,7 @@ void Requester::tell_priority(Neighbour& neighbour, Time now) {
 void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   tell_priority(neighbour, now);
   // A source needs our chunks to choose one for us, and to see whether others serve us.
-  if ((chunk == kAnyChunk || neighbour.is_source()) && !neighbour.untold.empty())
+  if ((chunk == kAnyChunk || neighbour.role != Role::kFetcher) && !neighbour.untold.empty())
     advertiser_.tell(neighbour, now);
   ledger_.request(neighbour, chunk, now);
 }
@@ -237,7 +237,7 @@ Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
     if (neighbour->nothing_at == ledger_.epoch() || !may_ask(*neighbour, now)) continue;
     if (!overdue_too && is_late(*neighbour)) continue;
     if (stays_local && !neighbour->is_local) continue;
-    if (is_full && (neighbour->have.all() || neighbour->fills)) continue;
+    if (is_full && neighbour->offers_all()) continue;
     if (claim_.waits_for(neighbour->peer)) continue;
     // The budget has space for a late neighbour only because nothing comes from it.
     if (claim_.is_waiting() && is_late(*neighbour)) continue;
@@ -265,7 +265,7 @@ Neighbour* Requester::other_source(const Neighbour& first, ChunkIndex chunk, Tim
 
 std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
   const bool is_complete = neighbour.have.all();
-  if (neighbour.fills && !is_complete && !only_reading_) {
+  if (neighbour.awaits_origin() && !only_reading_) {
     // The rest of the window is for the chunks that it has given to others.
     const bool may_wait = neighbour.unanswered_anys <= window() / kFillingShare;
     if (ledger_.anys() < open_count() && !neighbour.any_refused && may_wait) return kAnyChunk;
@@ -455,7 +455,7 @@ std::optional<Bye> Requester::check_stuck(Neighbour& neighbour, Time now) {
   const auto first = std::ranges::find_if(neighbour.asks, &Ask::is_waiting);
   if (first == neighbour.asks.end()) return std::nullopt;
   // It waits for its origin, and OriginTurn watches that.
-  if (neighbour.fills && !neighbour.have.all() && first->chunk == kAnyChunk) return std::nullopt;
+  if (neighbour.awaits_origin() && first->chunk == kAnyChunk) return std::nullopt;
   Duration limit = state_.config.stuck_after;
   if (neighbour.load > 0) {
     const double queued =

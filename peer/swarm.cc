@@ -51,8 +51,9 @@ Violation validate(const T& message, const Neighbour& sender, ChunkIndex count) 
 
 // A neighbour that passes on another peer's Source does not read from the origin itself.
 void note_source(Neighbour& neighbour, const Source& source) {
-  const bool fills = source.peer == neighbour.peer && source.beat != kNoSource;
-  if (std::exchange(neighbour.fills, fills) == fills) return;
+  const bool reads = source.peer == neighbour.peer && source.beat != kNoSource;
+  const Role role = reads ? Role::kReader : Role::kFetcher;
+  if (neighbour.role == Role::kSeeder || std::exchange(neighbour.role, role) == role) return;
   neighbour.any_refused = false;
   neighbour.nothing_at = 0;
 }
@@ -77,7 +78,7 @@ struct alignas(kCacheLineBytes) Swarm::Parts {
     if (neighbour == nullptr) return;
     neighbour->last_heard = now;
     ledger.on_data(*neighbour, chunk, bytes, kept, now);
-    if (neighbour->have.all() || neighbour->fills) state.on_source_data(connection, bytes, now);
+    if (neighbour->offers_all()) state.on_source_data(connection, bytes, now);
   }
   void on_send_ended(ConnectionId connection, ChunkIndex chunk, Uploader::Outcome outcome,
                      Time now) {
@@ -423,7 +424,7 @@ bool Swarm::has_incomplete_neighbour() const {
 bool Swarm::has_useful_neighbour() const {
   return std::ranges::any_of(parts_->state.neighbours.all(), [&](const auto& neighbour) {
     return neighbour->ready && !neighbour->cannot_read &&
-           (neighbour->fills || parts_->requester.has_wanted_chunk(*neighbour));
+           (neighbour->role == Role::kReader || parts_->requester.has_wanted_chunk(*neighbour));
   });
 }
 

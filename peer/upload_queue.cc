@@ -132,7 +132,8 @@ void UploadQueue::on_verified(ChunkIndex chunk) {
 }
 
 void UploadQueue::on_spread(ChunkIndex chunk) {
-  if (!filling_ && is_source() && unsent_.reset(chunk)) giveaway_.on_given_by_other(chunk);
+  if (!filling_ && tracks_first_copies() && unsent_.reset(chunk))
+    giveaway_.on_given_by_other(chunk);
 }
 
 void UploadQueue::set_filling(bool filling) {
@@ -144,7 +145,7 @@ void UploadQueue::set_filling(bool filling) {
 
 void UploadQueue::on_gone(ChunkIndex chunk) {
   giveaway_.remove(chunk);
-  if (is_source()) unsent_.reset(chunk);
+  if (tracks_first_copies()) unsent_.reset(chunk);
 }
 
 void UploadQueue::take_back(const UploadClient::Send& send) {
@@ -275,7 +276,7 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availabilit
 void UploadQueue::begin_send(UploadClient& client, ChunkIndex chunk, Time now) {
   client.turn = ++turns_;
   client.waits_since = now;
-  const bool is_first = is_source() && unsent_.reset(chunk);
+  const bool is_first = tracks_first_copies() && unsent_.reset(chunk);
   client.sends.push_back({chunk, now, is_first});
   slots_used_.push_back({&client, chunk, now, is_first});
   giveaway_.on_given(chunk);

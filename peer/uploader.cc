@@ -157,7 +157,7 @@ void Uploader::update(Time now) {
         claim_.add_flow(neighbour->peer);
   for (UploadClient* client : queue_.waiting()) client->held_back = false;
   do {
-    if (is_shared && queue_.is_source()) reject_further_copies(now);
+    if (is_shared && queue_.tracks_first_copies()) reject_further_copies(now);
   } while (start_next(now));
   claim_.end(
       {queue_.used_slots(), queue_.load(), queue_.has_first_copies(), state_.is_warming_up()});
