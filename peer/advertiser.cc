@@ -32,7 +32,7 @@ void Advertiser::on_ready(Neighbour& neighbour, Time now) {
 // where every delay counts.
 void Advertiser::on_verified(ChunkIndex chunk, Time now) {
   if (last_verified_ != Time::min()) {
-    const Duration gap = std::min(now - last_verified_, state_.config.tell_interval);
+    const Duration gap = std::min(now - last_verified_, state_.tuning.tell_interval);
     chunk_time_ += (gap - chunk_time_) / kChunkTimeSmoothing;
   }
   last_verified_ = now;
@@ -66,10 +66,10 @@ void Advertiser::tell_wanted(Neighbour& neighbour, Time now) {
 
 void Advertiser::keep_alive(Neighbour& neighbour, Time now) {
   const bool is_queued = !neighbour.uploads.queue.empty();
-  if (now - neighbour.last_said >= state_.config.keep_alive ||
+  if (now - neighbour.last_said >= state_.tuning.keep_alive ||
       (is_queued && now - neighbour.told_at >= kLoadInterval))
     tell(neighbour, now);
-  state_.wake_by(neighbour.last_said + state_.config.keep_alive);
+  state_.wake_by(neighbour.last_said + state_.tuning.keep_alive);
   if (is_queued) state_.wake_by(neighbour.told_at + kLoadInterval);
 }
 

@@ -10,50 +10,20 @@
 namespace p2p::peer {
 namespace {
 
-// After a pause of this length, the measurements of the link are forgotten.
-constexpr Duration kIdleLink = std::chrono::seconds(1);
-// While few claims wait, their turns are this far apart, in time and in transfers.
-constexpr Duration kTurnSpacing = 4 * kBudgetTurn;
-constexpr std::uint64_t kTransfersPerTurn = 8;
-// While many do, at least one of these.
-constexpr Duration kMinTurnSpacing = std::chrono::seconds(1);
-constexpr std::uint64_t kMinTransfersPerTurn = 4;
-// A claim is urgent beside those of a worse priority, and those that have this many times its whole
-// content left. It hardly delays them.
-constexpr std::uint64_t kUrgentSizeRatio = 4;
-// It has the link to itself at first, whatever LinkProbe makes of its slow start. Since its source
-// may be slow, that happens again only after a pause without urgent claims.
-constexpr Duration kExclusiveTime = std::chrono::seconds(2);
-constexpr Duration kExclusivePause = std::chrono::seconds(10);
-// Otherwise each of its flows counts as this many.
-constexpr int kUrgentWeight = 8;
-// Ranks are similar up to this ratio of the bytes left.
-constexpr std::uint64_t kSimilarRank = 4;
-// Flows that share a bottleneck differ in speed by less than this ratio.
-constexpr double kSimilarSpeed = 4;
-constexpr double kSpeedDecay = 0.9;            // for each transfer
-constexpr std::uint32_t kPipelinedChunks = 4;  // for each flow
-// The link counts as busy with this share of its flows.
-constexpr double kBusyShare = 0.3;
-
 std::uint64_t key_of(const PeerId& peer) { return get_u64(peer.bytes.data()); }
 
 bool has_key(const std::vector<std::uint64_t>& keys, std::uint64_t key) {
   return std::ranges::find(keys, key) != keys.end();
 }
 
-// A period lasts this long, and until each concurrent transfer has been replaced this often.
-constexpr Duration kMinProbePeriod = std::chrono::milliseconds(100);
-constexpr std::uint32_t kRoundsInPeriod = 2;
-// Rates within this ratio count as equal.
-constexpr double kRateNoise = 1.4;
-constexpr double kScaleDecay = 0.75;
-// A rate that the budget did not limit says more about the link.
-constexpr double kLimitedRateWeight = 0.1;
-constexpr double kFreeRateWeight = 0.5;
-constexpr std::uint32_t kPeriodsPerProbe = 12;
-
 }  // namespace
+
+void LinkProbe::restart() {
+  scale_ = 1;
+  best_rate_ = base_rate_ = 0;
+  steady_periods_ = 0;
+  period_ = {};
+}
 
 void LinkProbe::on_transferred(std::uint32_t bytes, std::uint32_t concurrent, bool is_limited,
                                Time now) {
@@ -64,25 +34,29 @@ void LinkProbe::on_transferred(std::uint32_t bytes, std::uint32_t concurrent, bo
   period_.bytes += bytes;
   period_.limited_transfers += is_limited;
   const Duration length = now - period_.since;
-  if (++period_.transfers < kRoundsInPeriod * concurrent || length < kMinProbePeriod) return;
+  if (++period_.transfers < tuning_.rounds_in_period * concurrent ||
+      length < tuning_.min_probe_period)
+    return;
   adjust(static_cast<double>(period_.bytes) / to_seconds(length),
          2 * period_.limited_transfers > period_.transfers);
   period_ = {now};
 }
 
 void LinkProbe::adjust(double rate, bool was_limited) {
-  const bool has_changed = rate > kRateNoise * best_rate_ || kRateNoise * rate < best_rate_;
-  const double weight = was_limited ? kLimitedRateWeight : kFreeRateWeight;
+  const bool has_changed =
+      rate > tuning_.rate_noise * best_rate_ || tuning_.rate_noise * rate < best_rate_;
+  const double weight = was_limited ? tuning_.limited_rate_weight : tuning_.free_rate_weight;
   best_rate_ = std::max(rate, best_rate_ + weight * (rate - best_rate_));
   if (base_rate_ == 0) base_rate_ = rate;
   if (scale_ < 2 || 2 * rate < base_rate_)
     base_rate_ = std::min((base_rate_ + rate) / 2, best_rate_);
-  const bool grows = was_limited && (has_changed || ++steady_periods_ % kPeriodsPerProbe == 0);
+  const bool grows =
+      was_limited && (has_changed || ++steady_periods_ % tuning_.periods_per_probe == 0);
   // New flows fill socket buffers, which looks like a higher rate for a while. So the scale may not
   // run ahead of what it has gained.
   const double most = std::clamp(2 * best_rate_ / base_rate_, 2.0, kMaxScale);
-  const bool has_paid = rate > kRateNoise * base_rate_;
-  scale_ = std::clamp(scale_ * (grows ? 2 : has_paid ? kScaleDecay : 0), 1.0, most);
+  const bool has_paid = rate > tuning_.rate_noise * base_rate_;
+  scale_ = std::clamp(scale_ * (grows ? 2 : has_paid ? tuning_.scale_decay : 0), 1.0, most);
 }
 
 Budget::Claim::~Claim() {
@@ -105,9 +79,9 @@ void Budget::Claim::add_flow(const PeerId& peer) {
 }
 
 bool Budget::Claim::acquire(const PeerId& peer, Time now) {
-  if (budget_.claims_.empty() && now - budget_.transferred_at_ >= kIdleLink) {
+  if (budget_.claims_.empty() && now - budget_.transferred_at_ >= budget_.tuning_.idle_link) {
     budget_.transfers_ = 0;
-    budget_.probe_ = {};
+    budget_.probe_.restart();
   }
   budget_.list(*this);
   if (is_shared() && !has_space(key_of(peer), now) && !takes_turn(key_of(peer), now)) {
@@ -115,8 +89,9 @@ bool Budget::Claim::acquire(const PeerId& peer, Time now) {
     return false;
   }
   if (is_shared() && !has_rival()) {
-    if (now >= budget_.next_exclusive_) budget_.exclusive_until_ = now + kExclusiveTime;
-    budget_.next_exclusive_ = now + kExclusivePause;
+    if (now >= budget_.next_exclusive_)
+      budget_.exclusive_until_ = now + budget_.tuning_.exclusive_time;
+    budget_.next_exclusive_ = now + budget_.tuning_.exclusive_pause;
   }
   add_flow(peer);
   progress_at_ = now;
@@ -137,7 +112,7 @@ bool Budget::Claim::waits_for(const PeerId& peer) const { return has_key(awaited
 
 // Beside worse ranks than this, the claim is urgent.
 Budget::Rank Budget::Claim::worst_rival(Priority priority) const {
-  return {priority, kUrgentSizeRatio * content_bytes_};
+  return {priority, budget_.tuning_.urgent_size_ratio * content_bytes_};
 }
 
 bool Budget::Claim::is_outranked(Time now) const {
@@ -155,7 +130,7 @@ bool Budget::Claim::has_rival() const {
 }
 
 bool Budget::Claim::is_pipelined() const {
-  return usage_.load > 0 && usage_.in_flight >= kPipelinedChunks * flows_.size();
+  return usage_.load > 0 && usage_.in_flight >= budget_.tuning_.pipelined_chunks * flows_.size();
 }
 
 double Budget::Claim::flow_seconds(Time now) const {
@@ -166,7 +141,7 @@ double Budget::Claim::flow_seconds(Time now) const {
 bool Budget::Claim::is_much_faster_than(const Claim& other, Time now) const {
   if (flow_seconds_ == 0) return flows_.empty() && other.flow_seconds(now) > 0;
   return flow_bytes_ * other.flow_seconds(now) >
-         kSimilarSpeed * other.flow_bytes_ * flow_seconds(now);
+         budget_.tuning_.similar_speed * other.flow_bytes_ * flow_seconds(now);
 }
 
 std::optional<int> Budget::Claim::weight_of(const Claim& better, bool is_peer_used,
@@ -179,7 +154,7 @@ std::optional<int> Budget::Claim::weight_of(const Claim& better, bool is_peer_us
     return better.usage_.is_warming_up ? 0 : 1;
   // Also before its first chunk, so that the queues on the link drain.
   if (is_exclusive) return std::nullopt;
-  return kUrgentWeight;
+  return budget_.tuning_.urgent_weight;
 }
 
 bool Budget::Claim::has_space(PeerKey peer, Time now) const {
@@ -212,7 +187,7 @@ bool Budget::Claim::has_space(PeerKey peer, Time now) const {
   }
   // Similar ranks keep overtaking each other, and each would add its flows. A pipelined flow would
   // take too long to hand over.
-  const Rank similar{rank_.priority, rank_.bytes_left * kSimilarRank};
+  const Rank similar{rank_.priority, rank_.bytes_left * budget_.tuning_.similar_rank};
   while (is_new && of_peer < peer_limit && ++next != budget_.claims_.end() &&
          (*next)->rank_ <= similar)
     of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now) &&
@@ -229,10 +204,12 @@ bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
   }
   const Duration waited = now - waits_since_;
   const auto others = static_cast<std::uint32_t>(budget_.claims_.size() - 1);
-  const bool is_due = now >= budget_.exclusive_until_ && waited >= others * kTurnSpacing &&
-                      budget_.transfers_ - waits_since_transfer_ >= others * kTransfersPerTurn;
-  const bool is_spaced = now - budget_.last_turn_at_ >= kMinTurnSpacing ||
-                         budget_.transfers_ - budget_.last_turn_transfer_ >= kMinTransfersPerTurn;
+  const bool is_due =
+      now >= budget_.exclusive_until_ && waited >= others * budget_.tuning_.turn_spacing &&
+      budget_.transfers_ - waits_since_transfer_ >= others * budget_.tuning_.transfers_per_turn;
+  const bool is_spaced =
+      now - budget_.last_turn_at_ >= budget_.tuning_.min_turn_spacing ||
+      budget_.transfers_ - budget_.last_turn_transfer_ >= budget_.tuning_.min_transfers_per_turn;
   if (!is_due && waited < (is_spaced ? kBudgetWait : kMaxBudgetWait)) return false;
   budget_.last_turn_at_ = now;
   budget_.last_turn_transfer_ = budget_.transfers_;
@@ -244,8 +221,8 @@ bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
 
 void Budget::Claim::on_transferred(std::uint32_t bytes, Time now) {
   if (is_shared()) {
-    flow_bytes_ = kSpeedDecay * flow_bytes_ + bytes;
-    flow_seconds_ *= kSpeedDecay;
+    flow_bytes_ = budget_.tuning_.speed_decay * flow_bytes_ + bytes;
+    flow_seconds_ *= budget_.tuning_.speed_decay;
   }
   std::uint32_t concurrent = 0;
   bool is_limited = false;
@@ -268,8 +245,9 @@ bool Budget::Claim::would_delay_first_copies(const PeerId& peer, Priority priori
     if (has_key(other->flows_, key_of(peer)) || other->waits_for(peer)) return true;
     has_rival = true;
   }
-  return has_rival && static_cast<double>(flows) >=
-                          kBusyShare * budget_.config_.host_flows * budget_.probe_.scale();
+  return has_rival && static_cast<double>(flows) >= budget_.tuning_.busy_share *
+                                                        budget_.config_.host_flows *
+                                                        budget_.probe_.scale();
 }
 
 void Budget::list(Claim& claim) {

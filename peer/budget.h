@@ -29,6 +29,10 @@ class LinkProbe {
  public:
   static constexpr double kMaxScale = 256;
 
+  explicit LinkProbe(const Tuning& tuning = kDefaultTuning) : tuning_(tuning) {}
+  // Forgets all measurements.
+  void restart();
+
   // The factor for the budget, from 1 to kMaxScale.
   double scale() const { return scale_; }
 
@@ -45,6 +49,7 @@ class LinkProbe {
 
   void adjust(double rate, bool was_limited);
 
+  const Tuning& tuning_;
   double scale_ = 1;
   double best_rate_ = 0;  // decays towards the current rate
   double base_rate_ = 0;  // with the unscaled budget
@@ -144,7 +149,8 @@ class Budget {
     Time turn_until_ = Time::min();
   };
 
-  explicit Budget(Config config) : config_(config) {}
+  explicit Budget(Config config, const Tuning& tuning = kDefaultTuning)
+      : config_(config), tuning_(tuning), probe_(tuning) {}
 
   // The best waiting claim that may go on.
   std::optional<SwarmTag> poll_woken(Time now);
@@ -162,6 +168,7 @@ class Budget {
   std::uint64_t last_turn_transfer_ = 0;
   Time exclusive_until_{}, next_exclusive_{};
   Config config_;
+  const Tuning& tuning_;
   LinkProbe probe_;
 };
 

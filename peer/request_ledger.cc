@@ -11,14 +11,14 @@ namespace {
 // A neighbour is dropped after rejecting this many advertised chunks in a row.
 constexpr std::uint32_t kMaxIdleRejects = 32;
 constexpr Duration kBusyPause = std::chrono::seconds(1);
-// A Cancel must be answered within this multiple of SwarmConfig::stuck_after.
+// A Cancel must be answered within this multiple of Tuning::stuck_after.
 constexpr int kCancelTimeoutFactor = 3;
 
 }  // namespace
 
 RequestLedger::RequestLedger(SwarmState& state, std::vector<PartialChunk> partial)
     : state_(state),
-      speeds_(state.config.overdue_floor),
+      speeds_(state.tuning.overdue_floor),
       taken_(state.have.size(), true),
       times_asked_(state.have.size()),
       partial_(state, std::move(partial)) {
@@ -39,10 +39,10 @@ void RequestLedger::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   ask.queue = static_cast<float>(neighbour.asks.size() + neighbour.load + 1);
   ask.expected_at = now + from_seconds(expected);
   // Other requests may overtake it, and fill each of the neighbour's slots once.
-  const Duration overtaken = from_seconds(state_.config.upload_slots * speeds_.measured_seconds());
+  const Duration overtaken = from_seconds(state_.tuning.upload_slots * speeds_.measured_seconds());
   ask.overdue_at =
-      now + from_seconds(expected * state_.config.overdue_factor) +
-      std::max(state_.config.overdue_floor, std::min(overtaken, state_.config.stuck_after / 2));
+      now + from_seconds(expected * state_.tuning.overdue_factor) +
+      std::max(state_.tuning.overdue_floor, std::min(overtaken, state_.tuning.stuck_after / 2));
   neighbour.asks.push_back(ask);
   ++neighbour.live;
   ++live_;
@@ -67,7 +67,7 @@ void RequestLedger::cancel(Neighbour& neighbour, Ask& ask, Time now) {
   }
   uncount(neighbour, ask);
   ask.cancelled = true;
-  ask.overdue_at = now + kCancelTimeoutFactor * state_.config.stuck_after;
+  ask.overdue_at = now + kCancelTimeoutFactor * state_.tuning.stuck_after;
   state_.wake_by(ask.overdue_at);
   state_.send(neighbour, Cancel{ask.chunk}, now);
 }

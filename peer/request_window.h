@@ -25,7 +25,7 @@ namespace p2p::peer {
 
 class RequestWindow {
  public:
-  // The product's numbers stand in SwarmConfig.
+  // The product's numbers stand in Tuning.
   struct Config {
     std::uint32_t first_chunks;
     std::uint32_t min_chunks;

@@ -7,52 +7,6 @@
 namespace p2p::peer {
 namespace {
 
-// A request behind fewer than this many gets a slot at once, so its first byte shows the round
-// trip.
-constexpr float kServedAtOnce = 4;
-// With this many windows of chunks left, requests name their chunks: two seeders would choose the
-// same ones.
-constexpr std::uint32_t kFewWindows = 2;
-constexpr std::uint32_t kReadAheadWindows = 2;
-// One in this many requests of the window may wait at a neighbour that reads from an origin.
-constexpr std::uint32_t kFillingShare = 4;
-// Rarest first leaves early gaps open until the end, and a hash or a reader stops at the first. So
-// one in this many requests fills that gap. With all of them, large swarms take up to a sixth
-// longer.
-constexpr std::uint32_t kOrderedShare = 4;
-// A smaller content is hashed quickly after its download, so a seeder may choose its order.
-constexpr std::uint64_t kMinOrderedBytes = std::uint64_t{64} * 1024 * 1024;
-constexpr Duration kRateInterval = std::chrono::milliseconds(200);
-// Behind other contents a swarm gets little from any neighbour. It looks for new ones only this
-// long in each kBudgetWait.
-constexpr Duration kSearchTime = 2 * kRateInterval;
-// A host of our site shares its link if it has connected, or had a chunk for us, this recently.
-constexpr Duration kSiteActivity = std::chrono::seconds(2);
-// A neighbour with a long queue may be silent for up to this multiple of stuck_after.
-constexpr int kMaxStuckFactor = 10;
-// On a slow, full link a chunk may pause this long between two frames.
-constexpr Duration kMaxFrameGap = std::chrono::seconds(5);
-// On a shared link, the endgame repeats only requests of this age.
-constexpr Duration kSharedEndgameDelay = std::chrono::seconds(2);
-
-// A sender has committed between these amounts, beside a round trip's worth, when a Cancel arrives.
-constexpr std::uint64_t kMinSentAhead = std::uint64_t{64} * 1024;
-constexpr std::uint64_t kMaxSentAhead = std::uint64_t{512} * 1024;
-// Cancelling for readers may waste one in this many received bytes.
-constexpr std::uint64_t kWasteShare = 50;
-
-// A swarm looks for more neighbours if fewer want the whole content, or fewer are of use. (40
-// simulated hosts, 12 of which want a twentieth: the others end after 25.2 s, else 29.5 s.)
-constexpr std::size_t kFewWhole = 5;
-constexpr std::size_t kFewUseful = 7;
-
-// Among peers that relay, a larger window idles the links less, but each hop takes longer. The sum
-// of both losses is least at about the square root of the number of chunks.
-std::uint32_t relay_window(ChunkIndex chunks) {
-  constexpr std::uint32_t kLeast = 4;
-  return std::max(kLeast, static_cast<std::uint32_t>(std::sqrt(chunks) / 2));
-}
-
 bool may_ask(const Neighbour& neighbour, Time now) {
   return neighbour.ready && neighbour.use <= ConnectionUse::kDialledExtra &&
          neighbour.not_before <= now && neighbour.asks.size() < kMaxQueuedRequests;
@@ -73,15 +27,17 @@ bool may_ask_too(const Neighbour& neighbour, Time now) {
 Requester::Requester(SwarmState& state, RequestLedger& ledger, Advertiser& advertiser,
                      Budget& budget, SwarmTag tag, Random random, Time now)
     : state_(state),
+      tuning_(state.tuning),
       ledger_(ledger),
       advertiser_(advertiser),
       claim_(budget, tag, state.layout.total_bytes),
       max_unwritten_(static_cast<std::uint32_t>(
           std::max<std::uint64_t>(state.config.max_window_bytes / state.layout.chunk_bytes, 1))),
       chunk_bytes_(ledger.partial().mean_length()),
-      relay_window_(relay_window(state.have.size())),
-      window_({state.config.first_window_chunks, state.config.min_window_chunks,
-               state.config.window_time, state.config.max_window_bytes},
+      relay_window_(std::max(tuning_.least_relay_window,
+                             static_cast<std::uint32_t>(std::sqrt(state.have.size()) / 2))),
+      window_({tuning_.first_window_chunks, tuning_.min_window_chunks, tuning_.window_time,
+               state.config.max_window_bytes},
               chunk_bytes_, now),
       random_(random.fork("swarm")),
       picker_(random.fork("picker")) {}
@@ -106,7 +62,7 @@ std::uint32_t Requester::window_without_extras() const {
   if (claim_.is_shared()) {
     const std::uint64_t warm = claim_.host_transfers() / RequestWindow::kChunksPerStep;
     chunks = std::max(chunks, static_cast<std::uint32_t>(std::min<std::uint64_t>(
-                                  {warm, state_.config.min_window_chunks, max_unwritten_})));
+                                  {warm, tuning_.min_window_chunks, max_unwritten_})));
   }
   // Far ahead of its neighbours, a host waits for no hop, and their slow responses fill a small
   // window.
@@ -123,7 +79,8 @@ std::uint32_t Requester::window_without_extras() const {
 bool Requester::has_extra_space() const {
   return ledger_.extras() < ledger_.anys() &&
          std::max(ledger_.live(), unwritten_) < max_unwritten_ &&
-         state_.neighbours.availability().level(0).size() > std::size_t{kFewWindows} * window();
+         state_.neighbours.availability().level(0).size() >
+             std::size_t{tuning_.few_windows} * window();
 }
 
 Hunger Requester::hunger() const {
@@ -141,7 +98,7 @@ void Requester::on_data(const Ask* ask, std::uint32_t bytes, Time now) {
   window_.on_data(bytes, now);
   claim_.on_progress(now);
   if (ask == nullptr) return;
-  if (ask->received_bytes == 0 && ask->queue <= kServedAtOnce)
+  if (ask->received_bytes == 0 && ask->queue <= tuning_.served_at_once)
     window_.on_first_byte(now - ask->asked_at);
   if (bytes >= ask->bytes_left()) claim_.on_transferred(ask->bytes, now);
 }
@@ -164,8 +121,8 @@ void Requester::update(Time now) {
   claim_.end({.in_flight = ledger_.live(), .is_warming_up = state_.is_warming_up()});
   is_deferred_ =
       claim_.is_waiting() || (!state_.neighbours.all().empty() && claim_.is_outranked(now));
-  pauses_search_ =
-      claim_.is_waiting() || (is_deferred_ && now.time_since_epoch() % kBudgetWait >= kSearchTime);
+  pauses_search_ = claim_.is_waiting() ||
+                   (is_deferred_ && now.time_since_epoch() % kBudgetWait >= tuning_.search_time);
   if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
 }
 
@@ -222,7 +179,7 @@ bool Requester::keeps_to_site(Time now) const {
     else if (may_ask(*neighbour, now) && neighbour->have.all() && !is_late(*neighbour))
       return true;
     else
-      hosts += now - neighbour->last_gain < kSiteActivity;
+      hosts += now - neighbour->last_gain < tuning_.site_activity;
   }
   return outside * hosts >= window();
 }
@@ -263,11 +220,18 @@ Neighbour* Requester::other_source(const Neighbour& first, ChunkIndex chunk, Tim
   return best;
 }
 
+// The first of these that applies decides:
+// 1. A neighbour that reads the origin is asked for any chunk, with a part of the window.
+// 2. Without readers here, a complete neighbour is asked as pick_from_seeder() says.
+// 3. No chunk is named while a request for any chunk is open there, since the two could cross.
+// 4. The chunks that readers wait for, then those that follow them.
+// 5. Now and then the first missing chunk, if the download prefers order.
+// 6. The rarest chunk that the neighbour has.
 std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
   const bool is_complete = neighbour.have.all();
   if (neighbour.awaits_origin() && !only_reading_) {
     // The rest of the window is for the chunks that it has given to others.
-    const bool may_wait = neighbour.unanswered_anys <= window() / kFillingShare;
+    const bool may_wait = neighbour.unanswered_anys <= window() / tuning_.filling_share;
     if (ledger_.anys() < open_count() && !neighbour.any_refused && may_wait) return kAnyChunk;
     return std::nullopt;
   }
@@ -278,7 +242,7 @@ std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
     if (const auto next = pick_for_readers(neighbour); next || only_reading_) return next;
   const Availability& availability = state_.neighbours.availability();
   if (is_complete) return picker_.pick(availability);
-  if (state_.config.prefers_order && random_.below(kOrderedShare) == 0)
+  if (state_.config.prefers_order && random_.below(tuning_.ordered_share) == 0)
     if (const ChunkIndex first = neighbour.have.next_set_not_in(ledger_.taken(), 0);
         first < state_.have.size())
       return first;
@@ -290,13 +254,13 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
     return std::nullopt;
   const Neighbourhood& neighbours = state_.neighbours;
   const bool wants_order =
-      state_.config.prefers_order && state_.layout.total_bytes >= kMinOrderedBytes;
+      state_.config.prefers_order && state_.layout.total_bytes >= tuning_.min_ordered_bytes;
   if (wants_order && neighbours.fetchers() == 0 && ledger_.anys() == 0 &&
       neighbour.unanswered_anys == 0)
     return ledger_.taken().next_clear(0);
   // Many seeders would choose what another sends already, and there is no rare chunk to spread.
   const bool has_many_seeders =
-      neighbours.seeders() > kFewGivers && neighbours.seeders() > neighbours.fetchers();
+      neighbours.seeders() > tuning_.few_givers && neighbours.seeders() > neighbours.fetchers();
   // Once the fetchers have the rest, a seeder would choose what we have requested from them.
   const bool is_spread =
       neighbours.fetchers() > 0 && neighbours.availability().level(0).size() <= ledger_.anys();
@@ -306,7 +270,7 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
                            neighbours.seeders() > neighbours.fetchers();
   // The hosts of a site would name the same chunks, and each fetch them over its link.
   const bool is_nearly_done =
-      !has_local_ && open_count() - ledger_.anys() <= kFewWindows * window();
+      !has_local_ && open_count() - ledger_.anys() <= tuning_.few_windows * window();
   const bool prefers_names = has_many_seeders || is_nearly_done;
 
   const bool would_duplicate = is_spread || are_in_step;
@@ -325,7 +289,7 @@ std::optional<ChunkIndex> Requester::pick_for_readers(Neighbour& neighbour) cons
   for (const ChunkIndex chunk : reading_)
     if (chunk < count && can_ask(chunk)) return chunk;
   if (only_reading_) return std::nullopt;
-  const std::uint32_t ahead = kReadAheadWindows * window();
+  const std::uint32_t ahead = tuning_.read_ahead_windows * window();
   for (const ChunkIndex from : reading_)
     for (ChunkIndex chunk = from; chunk < count && chunk - from < ahead; ++chunk)
       if (can_ask(chunk)) return chunk;
@@ -346,7 +310,7 @@ void Requester::run_endgame(Time now) {
     for (const auto& neighbour : state_.neighbours.all()) {
       for (const Ask& ask : neighbour->asks) {
         if (ask.chunk == kAnyChunk || !ask.is_waiting()) continue;
-        if (!may_duplicate() && now - ask.asked_at < kSharedEndgameDelay) continue;
+        if (!may_duplicate() && now - ask.asked_at < tuning_.shared_endgame_delay) continue;
         const Time end = NeighbourSpeeds::expected_end(ask, now);
         if (end <= latest || ledger_.is_requested_twice(ask.chunk)) continue;
         Neighbour* const other = other_source(*neighbour, ask.chunk, now);
@@ -391,8 +355,9 @@ void Requester::make_way(Time now) {
   const Bitfield& taken = ledger_.taken();
   const auto next = std::ranges::find_if(
       reading_, [&](ChunkIndex chunk) { return chunk < taken.size() && !taken.test(chunk); });
-  const bool may_waste = state_.stats.duplicate_bytes <= state_.stats.received_bytes / kWasteShare;
-  const std::uint64_t in_flight = kMaxSentAhead + 2 * window_.round_trip_bytes();
+  const bool may_waste =
+      state_.stats.duplicate_bytes <= state_.stats.received_bytes / tuning_.waste_share;
+  const std::uint64_t in_flight = tuning_.max_sent_ahead + 2 * window_.round_trip_bytes();
   for (const auto& neighbour : state_.neighbours.all()) {
     if (!neighbour->ready) continue;
     std::uint64_t ahead = 0;  // bytes that arrive before the request at hand
@@ -404,7 +369,7 @@ void Requester::make_way(Time now) {
       Ask& ask = neighbour->asks[i];
       if (ask.cancelled) continue;
       const ChunkIndex chunk = ask.chunk;
-      const bool is_too_late = chunk != kAnyChunk && ahead <= kMinSentAhead;
+      const bool is_too_late = chunk != kAnyChunk && ahead <= tuning_.min_sent_ahead;
       ahead -= ask.bytes_left();
       const auto place = std::ranges::find(reading_, chunk);
       most_urgent = std::min(most_urgent, place);
@@ -419,7 +384,7 @@ void Requester::make_way(Time now) {
 void Requester::on_timeout(Time now) {
   if (state_.completed) return;
   window_.on_time(now);
-  state_.wake_by(now + kRateInterval);
+  state_.wake_by(now + tuning_.rate_interval);
 }
 
 std::optional<Bye> Requester::check_deadlines(Neighbour& neighbour, Time now) {
@@ -427,7 +392,7 @@ std::optional<Bye> Requester::check_deadlines(Neighbour& neighbour, Time now) {
   // A deadline allows for the neighbour's whole queue, which is too long beside an idle seeder.
   const auto is_worth_moving = [&](const Ask& ask) {
     const Time silent_since = ask.received_bytes > 0 ? ask.last_byte_at : ask.asked_at;
-    if (ask.overdue || now - silent_since < kSharedEndgameDelay) return false;
+    if (ask.overdue || now - silent_since < tuning_.shared_endgame_delay) return false;
     const bool reserves_last_chunks = ask.chunk == kAnyChunk && open_count() <= ledger_.anys();
     return (reserves_last_chunks || (window_.has_slowed() && !is_deferred_)) &&
            has_idle_seeder(now);
@@ -456,11 +421,10 @@ std::optional<Bye> Requester::check_stuck(Neighbour& neighbour, Time now) {
   if (first == neighbour.asks.end()) return std::nullopt;
   // It waits for its origin, and OriginTurn watches that.
   if (neighbour.awaits_origin() && first->chunk == kAnyChunk) return std::nullopt;
-  Duration limit = state_.config.stuck_after;
+  Duration limit = tuning_.stuck_after;
   if (neighbour.load > 0) {
-    const double queued =
-        state_.config.overdue_factor * ledger_.speeds().expected_seconds(neighbour);
-    limit = std::clamp(from_seconds(queued), limit, kMaxStuckFactor * limit);
+    const double queued = tuning_.overdue_factor * ledger_.speeds().expected_seconds(neighbour);
+    limit = std::clamp(from_seconds(queued), limit, tuning_.max_stuck_factor * limit);
   }
   if (now - neighbour.last_gain < limit) {
     state_.wake_by(neighbour.last_gain + limit);
@@ -472,13 +436,12 @@ std::optional<Bye> Requester::check_stuck(Neighbour& neighbour, Time now) {
 }
 
 void Requester::on_overdue(Neighbour& neighbour, Ask& ask, Time now) {
-  const SwarmConfig& config = state_.config;
-  ask.overdue_at = now + std::max(config.overdue_floor, kWakeStep);
+  ask.overdue_at = now + std::max(tuning_.overdue_floor, kWakeStep);
   // A chunk that arrives steadily, and would not end sooner elsewhere, is left alone.
-  const bool flows = ask.received_bytes > 0 && now - ask.last_byte_at < config.overdue_floor;
+  const bool flows = ask.received_bytes > 0 && now - ask.last_byte_at < tuning_.overdue_floor;
   if (flows && !ask.overdue &&
       to_seconds(NeighbourSpeeds::expected_end(ask, now) - now) <=
-          config.overdue_factor * ledger_.speeds().usual_seconds())
+          tuning_.overdue_factor * ledger_.speeds().usual_seconds())
     return;
   ledger_.mark_overdue(neighbour, ask, now);
   const ChunkIndex chunk = ask.chunk;
@@ -491,7 +454,7 @@ void Requester::on_overdue(Neighbour& neighbour, Ask& ask, Time now) {
   for (const auto& each : state_.neighbours.all())
     if (const Ask* const twin = each->find_ask(chunk); twin != nullptr && !twin->cancelled)
       if (!twin->overdue || NeighbourSpeeds::expected_end(*twin, now) > end) return;
-  if (to_seconds(end - now) <= config.overdue_factor * ledger_.speeds().expected_seconds(*other))
+  if (to_seconds(end - now) <= tuning_.overdue_factor * ledger_.speeds().expected_seconds(*other))
     return;
   ledger_.cancel(neighbour, ask, now);
   request(*other, chunk, now);
@@ -513,7 +476,8 @@ bool Requester::has_wanted_chunk(const Neighbour& neighbour) const {
 
 bool Requester::is_receiving_from(const Neighbour& neighbour, Time now) const {
   return std::ranges::any_of(neighbour.asks, [&](const Ask& ask) {
-    return !ask.cancelled && ask.received_bytes > 0 && now - ask.last_byte_at < kMaxFrameGap &&
+    return !ask.cancelled && ask.received_bytes > 0 &&
+           now - ask.last_byte_at < tuning_.max_frame_gap &&
            !is_trickle(ask.received_bytes, now - ask.first_byte_at);
   });
 }
@@ -521,15 +485,15 @@ bool Requester::is_receiving_from(const Neighbour& neighbour, Time now) const {
 // Neighbours that want a part have only that to give, and take the places of others.
 void Requester::count_useful_neighbours(Time now) {
   if (now < count_useful_at_) return;
-  count_useful_at_ = now + kRateInterval;
+  count_useful_at_ = now + tuning_.rate_interval;
   std::size_t whole = 0, useful = 0;
   for (const auto& neighbour : state_.neighbours.all()) {
     const bool is_whole = neighbour->left_out.none();
     whole += is_whole;
     useful += is_whole || has_wanted_chunk(*neighbour);
   }
-  has_few_useful_ =
-      whole < state_.neighbours.all().size() && (whole < kFewWhole || useful < kFewUseful);
+  has_few_useful_ = whole < state_.neighbours.all().size() &&
+                    (whole < tuning_.few_whole || useful < tuning_.few_useful);
 }
 
 }  // namespace p2p::peer

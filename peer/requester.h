@@ -75,6 +75,7 @@ class Requester {
   void count_useful_neighbours(Time now);
 
   SwarmState& state_;
+  const Tuning& tuning_;
   RequestLedger& ledger_;
   Advertiser& advertiser_;
   Budget::Claim claim_;

@@ -16,8 +16,8 @@ constexpr Budget::Config kRequestBudget{32, 8, std::chrono::milliseconds(300)};
 
 Scheduler::Scheduler(const Tuning& tuning)
     : tuning_(tuning),
-      uploads_(std::make_unique<Budget>(kUploadBudget)),
-      requests_(std::make_unique<Budget>(kRequestBudget)) {}
+      uploads_(std::make_unique<Budget>(kUploadBudget, tuning_)),
+      requests_(std::make_unique<Budget>(kRequestBudget, tuning_)) {}
 
 Scheduler::~Scheduler() = default;
 

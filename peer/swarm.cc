@@ -96,16 +96,16 @@ struct alignas(kCacheLineBytes) Swarm::Parts {
 
 Swarm::Swarm(Scheduler& scheduler, SwarmTag tag, SwarmConfig config, Layout layout, Bitfield have,
              Random random, Time now, std::vector<PartialChunk> partial, Bitfield wanted)
-    : parts_(std::make_unique<Parts>(scheduler, tag,
-                                     SwarmState(config, layout, std::move(have), wanted),
-                                     std::move(partial), random, now)) {}
+    : parts_(std::make_unique<Parts>(
+          scheduler, tag, SwarmState(scheduler.tuning(), config, layout, std::move(have), wanted),
+          std::move(partial), random, now)) {}
 
 Swarm::~Swarm() = default;
 
 void Swarm::on_connected(ConnectionId connection, const PeerId& peer, Time now) {
   SwarmState& state = parts_->state;
   state.send(state.neighbours.add(connection, peer, now), Chunks{state.have}, now);
-  state.wake_by(now + std::min(state.config.keep_alive, state.config.silence));
+  state.wake_by(now + std::min(state.tuning.keep_alive, state.tuning.silence));
   finish_input(now);
 }
 
@@ -348,7 +348,7 @@ void Swarm::on_timeout(Time now) {
   for (std::size_t i = state.neighbours.all().size(); i-- > 0;) {
     Neighbour& neighbour = *state.neighbours.all()[i];
     const Time silent_at = neighbour.last_heard +
-                           state.config.silence * (neighbour.ready ? 1 : kManifestSilenceFactor);
+                           state.tuning.silence * (neighbour.ready ? 1 : kManifestSilenceFactor);
     if (now >= silent_at) {
       disconnect(neighbour, {ByeReason::kTimeout, "silent"});
       continue;

@@ -9,6 +9,7 @@
 
 #include "peer/neighbourhood.h"
 #include "peer/swarm_types.h"
+#include "peer/tuning.h"
 
 namespace p2p::peer {
 
@@ -38,11 +39,13 @@ inline constexpr std::uint32_t kChunksPerExtra = 2;
 
 struct SwarmState {
   // `wanted` has size 0 if all chunks are.
-  SwarmState(const SwarmConfig& settings, Layout chunks, Bitfield verified, const Bitfield& wanted)
+  SwarmState(const Tuning& numbers, const SwarmConfig& settings, Layout chunks, Bitfield verified,
+             const Bitfield& wanted)
       : have(std::move(verified)),
         left_out(wanted.size()),
         neighbours(chunks.chunk_count()),
         layout(chunks),
+        tuning(numbers),
         config(settings) {
     P2P_CHECK(have.size() == layout.chunk_count());
     P2P_CHECK(wanted.size() == 0 || wanted.size() == have.size());
@@ -90,6 +93,7 @@ struct SwarmState {
   Time source_progress_at = kNever;  // the earliest time for the next
   SwarmStats stats;
   const Layout layout;
+  const Tuning& tuning;
   const SwarmConfig config;
 };
 

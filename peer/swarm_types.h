@@ -18,30 +18,8 @@ using ConnectionId = std::uint64_t;  // the shell's name for a connection; never
 inline constexpr Duration kSilentSourceTimeout = std::chrono::minutes(2);
 
 struct SwarmConfig {
-  // One total window over all neighbours (request_window.h): this many chunks outstanding once it
-  // flows (fewer at first), more where rate x (window_time + two round trips) asks for it, never
-  // more bytes than the cap and never more than kMaxQueuedRequests a peer.
-  std::uint32_t first_window_chunks = 2;
-  std::uint32_t min_window_chunks = 8;
-  Duration window_time = std::chrono::milliseconds(10);
+  // Limits the bytes that are requested and not yet written.
   std::uint64_t max_window_bytes = 48 * 1024 * 1024;
-  // Chunks being sent at once, over all neighbours; of a peer that is complete from the start more,
-  // since everybody waits for what only its uplink can give: it must never be held up by neighbours
-  // whose downlinks are busy.
-  std::uint32_t first_slots = 1;
-  std::uint32_t upload_slots = 8;
-  std::uint32_t seeder_slots = 12;
-  // A request is overdue after this multiple of the time that the peer's own rate promises, plus
-  // the floor.
-  double overdue_factor = 3;
-  Duration overdue_floor = std::chrono::seconds(1);
-  // No byte for a request in this time: the peer is dropped.
-  Duration stuck_after = std::chrono::seconds(20);
-  // Chunks verified within the time that a chunk takes to come in share one Have, but none waits
-  // longer than this. The first after a pause goes at once.
-  Duration tell_interval = std::chrono::milliseconds(50);
-  Duration keep_alive = std::chrono::seconds(30);
-  Duration silence = std::chrono::seconds(90);
   // A hash or a reader follows the download, so early chunks go first where that costs little.
   bool prefers_order = false;
 };
@@ -124,8 +102,5 @@ struct SwarmStats {
   std::uint32_t misfit_chunks = 0;  // put together with what was known of them, in vain
   std::uint32_t neighbours = 0;
 };
-
-// Up to this many seeders may choose the chunks that they send.
-inline constexpr std::uint32_t kFewGivers = 3;
 
 }  // namespace p2p::peer

@@ -9,26 +9,7 @@
 namespace p2p::peer {
 namespace {
 
-// A send may take this multiple of the mean before it loses its slot, and this long at least.
-constexpr int kPatience = 8;
-constexpr Duration kLeastPatience = std::chrono::seconds(2);
-// However slowly it is read: else a slow reader could raise the mean for everyone.
-constexpr Duration kMostPatience = std::chrono::minutes(1);
-// The mean moves by this part with each send.
-constexpr int kMeanParts = 8;
-// A chunk that few have is sent first, for those who get it pass it on, while the last copies of
-// others serve nobody but their askers: but who has fewer chunks than those who wait have in the
-// mean, by more than kBehind, comes before, or the last of a swarm would fall further behind.
-// Counts within kRarityStep are alike. (Equal links in the simulator, two or three seeds each,
-// chunk times beyond the bound without and with it: 3,000 peers and 512 chunks 106, 96; 1,000 peers
-// and 239 chunks 83, 78; 100 peers no difference.)
-constexpr std::uint32_t kBehind = 2;
 constexpr std::uint32_t kMostCommon = 0xffffffff;
-constexpr std::uint32_t kRarityStep = 4;
-// For a source that shares the first copies with others.
-constexpr std::uint32_t kSharedSourceSlots = 3;
-// One send in this many ignores priorities, so that no neighbour starves.
-constexpr std::uint64_t kTurnsPerFairTurn = 4;
 
 auto find_send(UploadClient& client, ChunkIndex chunk) {
   return std::ranges::find(client.sends, chunk, &UploadClient::Send::chunk);
@@ -47,10 +28,13 @@ bool can_be_served(const UploadClient* client) {
 
 }  // namespace
 
-UploadQueue::UploadQueue(Slots slots, Duration patience, const Bitfield& have, Random random)
-    : slots_{std::max(slots.first, 1u), std::max({slots.first, slots.most, 1u})},
-      mean_send_((slots.first < slots.most ? std::min(patience, kLeastPatience) : patience) /
-                 kPatience),
+UploadQueue::UploadQueue(Slots slots, Duration patience, const Bitfield& have, Random random,
+                         const Tuning& tuning)
+    : tuning_(tuning),
+      slots_{std::max(slots.first, 1u), std::max({slots.first, slots.most, 1u})},
+      mean_send_(
+          (slots.first < slots.most ? std::min(patience, tuning_.min_slot_timeout) : patience) /
+          tuning_.slot_timeout_factor),
       unsent_(have.all() ? have : Bitfield()),
       chunks_(have.size()),
       giveaway_(have, random) {}
@@ -180,9 +164,10 @@ void UploadQueue::wake_dry() {
 
 std::uint32_t UploadQueue::open_slots() const {
   const bool is_shared = giveaway_.has_other_source() && !unsent_.none();
-  const std::uint32_t most = is_shared ? std::min(slots_.most, kSharedSourceSlots) : slots_.most;
+  const std::uint32_t most =
+      is_shared ? std::min(slots_.most, tuning_.shared_source_slots) : slots_.most;
   return extra_slots_ + static_cast<std::uint32_t>(std::min<std::uint64_t>(
-                            most, slots_.first + whole_sends_ / kSendsPerSlot));
+                            most, slots_.first + whole_sends_ / tuning_.sends_per_slot));
 }
 
 UploadQueue::Waiting UploadQueue::next_request(const Availability* availability) const {
@@ -197,7 +182,7 @@ UploadQueue::Waiting UploadQueue::next_request(const Availability* availability)
   const std::uint64_t mean = held / count;
   const auto rarity = [&](ChunkIndex chunk) {
     // Only who is complete is to be asked for any chunk: nobody gains by asking others for it.
-    return chunk == kAnyChunk ? kMostCommon : availability->count(chunk) / kRarityStep;
+    return chunk == kAnyChunk ? kMostCommon : availability->count(chunk) / tuning_.rarity_step;
   };
   // Two chunks to one neighbour share its connection: they fill no more of our uplink than one.
   using Rank = std::tuple<std::size_t, Priority, bool, std::uint32_t, std::uint32_t, std::uint64_t>;
@@ -218,9 +203,9 @@ UploadQueue::Waiting UploadQueue::next_request(const Availability* availability)
         own.place = place;
       }
     }
-    const bool is_behind = client->has() + kBehind < mean;
+    const bool is_behind = client->has() + tuning_.behind_chunks < mean;
     const Priority priority =
-        turns_ % kTurnsPerFairTurn == 0 ? Priority::kNormal : client->priority;
+        turns_ % tuning_.sends_per_fair_send == 0 ? Priority::kNormal : client->priority;
     const Rank rank{client->sends.size(),   priority,      !is_behind,
                     is_behind ? 0 : rarest, client->has(), client->turn};
     if (best.client != nullptr && rank >= best_rank) continue;
@@ -299,7 +284,7 @@ std::optional<UploadClient::Send> UploadQueue::finish(UploadClient& client, Chun
     ++client.got;
     if (send.is_first_copy && client.unconfirmed.size() < kMaxQueuedRequests)
       client.unconfirmed.push_back(chunk);
-    mean_send_ += (now - send.since - mean_send_) / kMeanParts;
+    mean_send_ += (now - send.since - mean_send_) / tuning_.send_mean_parts;
   } else {
     take_back(send);
   }
@@ -307,7 +292,8 @@ std::optional<UploadClient::Send> UploadQueue::finish(UploadClient& client, Chun
 }
 
 Duration UploadQueue::patience() const {
-  return std::clamp(kPatience * mean_send_, kLeastPatience, kMostPatience);
+  return std::clamp(tuning_.slot_timeout_factor * mean_send_, tuning_.min_slot_timeout,
+                    tuning_.max_slot_timeout);
 }
 
 void UploadQueue::on_timeout(Time now) {

@@ -7,7 +7,7 @@
 // far longer than sends usually do gives its slot up, and its neighbour gets no other until it
 // ends: who does not read holds nobody else up.
 //
-// It begins with few slots, and opens one more for each kSendsPerSlot chunks sent: while few peers
+// It begins with few slots, and opens one more for each few chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
 #pragma once
 
@@ -23,6 +23,7 @@
 #include "peer/availability.h"
 #include "peer/giveaway.h"
 #include "peer/messages.h"
+#include "peer/tuning.h"
 
 namespace p2p::peer {
 
@@ -75,16 +76,16 @@ class UploadQueue {
     bool chosen = false;  // by us, for a request for kAnyChunk
   };
 
-  // The product's numbers stand in SwarmConfig.
+  // The product's numbers stand in Tuning.
   struct Slots {
     std::uint32_t first;
     std::uint32_t most;
   };
-  static constexpr std::uint32_t kSendsPerSlot = 4;
 
   // `have`: the chunks that can be given. `patience`: how long a send may take before any has
   // been measured.
-  UploadQueue(Slots slots, Duration patience, const Bitfield& have, Random random);
+  UploadQueue(Slots slots, Duration patience, const Bitfield& have, Random random,
+              const Tuning& tuning = kDefaultTuning);
 
   // `theirs`: what the client has. Not the same chunk twice before it is answered.
   Pushed push(UploadClient& client, ChunkIndex chunk, const Bitfield& theirs);
@@ -173,6 +174,7 @@ class UploadQueue {
   void leave_waiting(UploadClient& client);
   Duration patience() const;
 
+  const Tuning& tuning_;
   Slots slots_;
   std::uint32_t extra_slots_ = 0;
   std::uint64_t whole_sends_ = 0;

@@ -22,9 +22,9 @@ constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
 Uploader::Uploader(SwarmState& state, Budget& budget, SwarmTag tag, Random random)
     : state_(state),
       claim_(budget, tag, state.layout.total_bytes),
-      queue_({state.config.first_slots,
-              state.have.all() ? state.config.seeder_slots : state.config.upload_slots},
-             state.config.stuck_after, state.have, random) {}
+      queue_({state.tuning.first_slots,
+              state.have.all() ? state.tuning.seeder_slots : state.tuning.upload_slots},
+             state.tuning.stuck_after, state.have, random, state.tuning) {}
 
 Violation Uploader::on_request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   if (chunk != kAnyChunk && !state_.have.test(chunk)) {
@@ -237,7 +237,7 @@ void Uploader::reject_as_busy(Neighbour& neighbour, ChunkIndex chunk, Time now) 
 // Scaled to a fetcher's number of slots, so that a peer with more slots gets more requests.
 std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
   const std::uint32_t others = std::min(claim_.load_of_others(), kMaxLoadOfOthers);
-  return (queue_.load_beside(neighbour.uploads) + others) * state_.config.upload_slots /
+  return (queue_.load_beside(neighbour.uploads) + others) * state_.tuning.upload_slots /
          queue_.most_slots();
 }
 

@@ -44,7 +44,7 @@ class Uploader {
   void on_lost(ChunkIndex chunk, Time now);
   // See Swarm::set_filling().
   void set_filling(bool filling) {
-    if (filling) queue_.raise_slots(state_.config.seeder_slots);
+    if (filling) queue_.raise_slots(state_.tuning.seeder_slots);
     queue_.set_filling(filling);
   }
 

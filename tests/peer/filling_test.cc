@@ -95,7 +95,7 @@ TEST_CASE("A chunk that nobody has goes before those that were given away alread
 
 TEST_CASE(
     "Of who fills up any chunk is asked, with a part of the window, and for as long as it takes") {
-  Probe probe(200, Bitfield(200), SwarmConfig{});
+  Probe probe(200, Bitfield(200), ProbeConfig{});
   probe.join(1, Bitfield(200));
   CHECK(probe.said<Request>(1).empty());
   probe.say(1, Source{id_of(1), 1});

@@ -42,7 +42,8 @@ struct Keeper {
   explicit Keeper(const Tuning& tuning = {}) : Keeper(tuning, Options()) {}
   Keeper(const Tuning& tuning, const Options& options)
       : host(options.host ? options.host : make_host(tuning, options.ramps)),
-        session(*host, ++last_tag, config_of(options), Random(options.seed), now) {
+        session(*host, ++last_tag, {.zone = options.zone, .may_ramp = options.ramps},
+                Random(options.seed), now) {
     if (options.has_manifest) start(bits(kChunks, {0}));
     drain();
   }
@@ -164,16 +165,12 @@ struct Keeper {
   static constexpr ConnectionId kUnnamed = 999'999;
   static inline SwarmTag last_tag = 0;
 
-  static std::shared_ptr<HostState> make_host(const Tuning& tuning, bool is_in_burst) {
+  static std::shared_ptr<HostState> make_host(Tuning tuning, bool is_in_burst) {
+    tuning.first_slots = 32;
+    tuning.silence = tuning.stuck_after = std::chrono::hours(24);
     auto made = std::make_shared<HostState>(peer_id(kSelf), tuning);
     while (is_in_burst && !made->burst.on_start({})) continue;
     return made;
-  }
-  static SessionConfig config_of(const Options& options) {
-    SessionConfig config{
-        .zone = options.zone, .schedule = steady_config(32), .may_ramp = options.ramps};
-    config.schedule.silence = config.schedule.stuck_after = std::chrono::hours(24);
-    return config;
   }
 
   // The tests choose the id of a dial only when they decide its result.

@@ -184,7 +184,7 @@ TEST_CASE("a swarm where some know parts, some of them wrong, and somebody lies,
 }
 
 TEST_CASE("the window's byte limit counts only the missing parts of partial chunks") {
-  SwarmConfig config = steady_config();
+  ProbeConfig config = steady_config();
   config.max_window_bytes = layout_of(100).chunk_bytes;
   Probe probe(100, Bitfield(100), config, 1, thousand_of_all(100));
   probe.join(1, Bitfield(100, true));

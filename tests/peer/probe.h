@@ -24,21 +24,24 @@ inline Bitfield bits(ChunkIndex size, const std::vector<ChunkIndex>& set) {
   return field;
 }
 
+struct ProbeConfig : Tuning, SwarmConfig {};
+
 // Four chunks asked for at once and `slots` sent, from the start and of everyone: for tests that
 // are about something else than how these numbers come about.
-inline SwarmConfig steady_config(std::uint32_t slots = 4) {
-  return {.first_window_chunks = 4,
-          .min_window_chunks = 4,
-          .max_window_bytes = 4 * kTestChunkBytes,
-          .first_slots = slots,
-          .upload_slots = slots,
-          .seeder_slots = slots};
+inline ProbeConfig steady_config(std::uint32_t slots = 4) {
+  return {{.first_window_chunks = 4,
+           .min_window_chunks = 4,
+           .first_slots = slots,
+           .upload_slots = slots,
+           .seeder_slots = slots},
+          {.max_window_bytes = 4 * kTestChunkBytes}};
 }
 
 struct Probe {
-  Probe(ChunkIndex chunks, Bitfield have, SwarmConfig config = steady_config(),
+  Probe(ChunkIndex chunks, Bitfield have, ProbeConfig config = steady_config(),
         std::uint64_t seed = 1, std::vector<PartialChunk> partial = {}, Bitfield wanted = {})
-      : swarm(scheduler, 0, config, layout_of(chunks), std::move(have), Random(seed), now,
+      : scheduler(config),
+        swarm(scheduler, 0, config, layout_of(chunks), std::move(have), Random(seed), now,
               std::move(partial), std::move(wanted)) {}
 
   // A neighbour that has `theirs`.

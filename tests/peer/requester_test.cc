@@ -74,7 +74,7 @@ TEST_CASE_METHOD(OneDownload, "Requester: the priority is sent when it changes")
 
 TEST_CASE("Requester: requests that queue at the seeder leave space for other neighbours") {
   Scheduler scheduler;
-  SwarmParts content(scheduler, 1, Bitfield(100), {.first_window_chunks = 4});
+  SwarmParts content(scheduler, 1, Bitfield(100), {{.first_window_chunks = 4}});
   Neighbour& seeder = content.join(1, Bitfield(100, true));
   content.requester.update({});
   const Neighbour& other = content.join(2, bits(100, {5}));
@@ -144,7 +144,7 @@ TEST_CASE_METHOD(OneDownload, "Requester: a late request is repeated, and on a b
 }
 
 TEST_CASE("Requester: only a download that prefers order fills an early gap before rarer chunks") {
-  SwarmConfig config = steady_config();
+  ProbeConfig config = steady_config();
   config.prefers_order = GENERATE(false, true);
   Bitfield common(100);
   common.set(1);

@@ -18,13 +18,13 @@ constexpr ChunkIndex kCount = 100;
 
 Bitfield everything() { return Bitfield(kCount, true); }
 Bitfield nothing() { return Bitfield(kCount); }
-Probe seeder(SwarmConfig config = steady_config()) { return Probe(kCount, everything(), config); }
-Probe fetcher(SwarmConfig config) { return Probe(kCount, nothing(), config); }
+Probe seeder(ProbeConfig config = steady_config()) { return Probe(kCount, everything(), config); }
+Probe fetcher(ProbeConfig config) { return Probe(kCount, nothing(), config); }
 
 }  // namespace
 
 TEST_CASE("a fetcher asks for few chunks at first, and for more as chunks come in") {
-  Probe probe = fetcher({.first_window_chunks = 2, .min_window_chunks = 5});
+  Probe probe = fetcher({{.first_window_chunks = 2, .min_window_chunks = 5}});
   probe.join(1, everything());
   for (ChunkIndex chunk = 0; chunk < 6 * RequestWindow::kChunksPerStep; ++chunk) {
     CAPTURE(chunk);
@@ -38,9 +38,8 @@ TEST_CASE("a fetcher asks for few chunks at first, and for more as chunks come i
 
 TEST_CASE("who has less than its neighbours asks for up to twice as much, within its memory") {
   const auto asked_beside = [](ChunkIndex held, std::uint64_t max_chunks) {
-    Probe probe = fetcher({.first_window_chunks = 4,
-                           .min_window_chunks = 4,
-                           .max_window_bytes = max_chunks * kTestChunkBytes});
+    Probe probe = fetcher({{.first_window_chunks = 4, .min_window_chunks = 4},
+                           {.max_window_bytes = max_chunks * kTestChunkBytes}});
     Bitfield some(kCount);
     for (ChunkIndex chunk = 0; chunk < held; ++chunk) some.set(chunk);
     probe.join(1, some);
@@ -59,7 +58,7 @@ TEST_CASE("who is not behind the mean of its neighbours keeps to the window") {
   for (ChunkIndex chunk = 0; chunk < 50; ++chunk) half.set(chunk);
   Bitfield other_half(kCount);
   for (ChunkIndex chunk = 50; chunk < kCount; ++chunk) other_half.set(chunk);
-  Probe probe(kCount, half, {.first_window_chunks = 4, .min_window_chunks = 4});
+  Probe probe(kCount, half, {{.first_window_chunks = 4, .min_window_chunks = 4}});
   probe.join(1, other_half);
   CHECK(probe.said<Request>(1).size() == 4);
   // 2 raises the mean, until it goes.
@@ -77,7 +76,7 @@ TEST_CASE("who is not behind the mean of its neighbours keeps to the window") {
 
 TEST_CASE("who owes us a chunk is asked for another only where others have far more to do") {
   const auto second_asked = [](std::uint32_t load) {
-    Probe probe = fetcher({.first_window_chunks = 2, .min_window_chunks = 2});
+    Probe probe = fetcher({{.first_window_chunks = 2, .min_window_chunks = 2}});
     probe.join(1, nothing());
     probe.join(2, nothing());
     probe.join(3, bits(kCount, {90, 91}));  // takes the whole window while 1 and 2 tell
@@ -115,14 +114,14 @@ TEST_CASE("of two that ask the one with fewer chunks is served first") {
 }
 
 TEST_CASE("who is complete from the start sends more at once than who fetches") {
-  const SwarmConfig config{.first_slots = 1, .upload_slots = 3, .seeder_slots = 5};
+  const ProbeConfig config{{.first_slots = 1, .upload_slots = 3, .seeder_slots = 5}};
   Bitfield most(kCount, true);
   most.reset(0);
   for (const auto& [have, slots] : {std::pair{everything(), 5u}, {most, 3u}}) {
     Probe probe(kCount, have, config);
     probe.join(1, nothing());
     for (ChunkIndex chunk = 1; chunk < kCount; ++chunk) probe.say(1, Request{chunk});
-    const std::size_t sent = 5 * UploadQueue::kSendsPerSlot;
+    const std::size_t sent = 5 * kDefaultTuning.sends_per_slot;
     for (std::size_t i = 0; i < sent; ++i) {
       probe.swarm.on_chunk_sent(1, probe.all<SendChunk>().at(i).chunk, probe.now);
       probe.drain();
@@ -132,12 +131,13 @@ TEST_CASE("who is complete from the start sends more at once than who fetches") 
 }
 
 TEST_CASE("slots open one by one as chunks are sent") {
-  Probe probe = seeder({.first_slots = 1, .upload_slots = 2, .seeder_slots = 3});
+  Probe probe = seeder({{.first_slots = 1, .upload_slots = 2, .seeder_slots = 3}});
   probe.join(1, nothing());
   for (ChunkIndex chunk = 0; chunk < 40; ++chunk) probe.say(1, Request{chunk});
   for (std::size_t sent = 0; sent < 20; ++sent) {
     const auto sends = probe.all<SendChunk>();
-    CHECK(sends.size() - sent == std::min<std::size_t>(1 + sent / UploadQueue::kSendsPerSlot, 3));
+    CHECK(sends.size() - sent ==
+          std::min<std::size_t>(1 + sent / kDefaultTuning.sends_per_slot, 3));
     probe.swarm.on_chunk_sent(1, sends[sent].chunk, probe.now);
     probe.drain();
   }
@@ -145,7 +145,7 @@ TEST_CASE("slots open one by one as chunks are sent") {
 
 TEST_CASE(
     "the load that is told is for each slot of a fetcher, so that a seeder is asked for more") {
-  const SwarmConfig config{.first_slots = 12, .upload_slots = 6, .seeder_slots = 12};
+  const ProbeConfig config{{.first_slots = 12, .upload_slots = 6, .seeder_slots = 12}};
   Probe big = seeder(config);
   big.join(1, nothing());
   big.join(2, nothing());
@@ -155,7 +155,7 @@ TEST_CASE(
 
   Bitfield most(kCount, true);
   most.reset(0);
-  Probe small(kCount, most, {.first_slots = 6, .upload_slots = 6, .seeder_slots = 12});
+  Probe small(kCount, most, {{.first_slots = 6, .upload_slots = 6, .seeder_slots = 12}});
   small.join(1, nothing());
   small.join(2, nothing());
   for (ChunkIndex chunk = 1; chunk <= 4; ++chunk) small.say(1, Request{chunk});

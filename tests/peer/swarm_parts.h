@@ -11,11 +11,12 @@ namespace p2p::peer {
 
 struct SwarmParts {
   SwarmParts(Scheduler& scheduler, SwarmTag tag, const Bitfield& have,
-             const SwarmConfig& config = steady_config())
+             const ProbeConfig& config = steady_config())
       : SwarmParts(scheduler.uploads(), scheduler.requests(), tag, have, config) {}
   SwarmParts(Budget& uploads, Budget& requests, SwarmTag tag, const Bitfield& have,
-             const SwarmConfig& config = steady_config())
-      : state(config, layout_of(have.size()), have, {}),
+             const ProbeConfig& config = steady_config())
+      : tuning(config),
+        state(tuning, config, layout_of(have.size()), have, {}),
         ledger(state, {}),
         uploader(state, uploads, tag, Random(tag)),
         advertiser(state, uploader),
@@ -43,6 +44,7 @@ struct SwarmParts {
     return found;
   }
 
+  const Tuning tuning;
   SwarmState state;
   RequestLedger ledger;
   Uploader uploader;

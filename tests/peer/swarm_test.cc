@@ -13,10 +13,10 @@ namespace {
 
 constexpr ChunkIndex kCount = 100;
 
-Probe seeder(SwarmConfig config = steady_config()) {
+Probe seeder(ProbeConfig config = steady_config()) {
   return Probe(kCount, Bitfield(kCount, true), config);
 }
-Probe fetcher(SwarmConfig config = steady_config()) {
+Probe fetcher(ProbeConfig config = steady_config()) {
   return Probe(kCount, Bitfield(kCount), config);
 }
 Bitfield everything() { return Bitfield(kCount, true); }
@@ -469,7 +469,7 @@ TEST_CASE("Haves of chunks verified within a chunk's time share a message") {
   get(0);
   probe.wait(milliseconds(40));
   for (ChunkIndex chunk : {1, 2, 3, 4}) get(chunk);
-  probe.wait(SwarmConfig{}.tell_interval);
+  probe.wait(ProbeConfig{}.tell_interval);
   const auto haves = probe.said<Have>(1);
   REQUIRE(haves.size() == 3);
   CHECK(haves[0].chunks == std::vector<ChunkIndex>{0});

@@ -257,14 +257,14 @@ TEST_CASE("one more slot opens for each few whole sends, up to the most") {
   };
   CHECK(start_all() == 1);
   // What did not go out whole counts for nothing.
-  for (std::uint32_t i = 0; i < 3 * UploadQueue::kSendsPerSlot; ++i) {
+  for (std::uint32_t i = 0; i < 3 * kDefaultTuning.sends_per_slot; ++i) {
     finish_one(false);
     CHECK(start_all() == 1);
   }
-  for (std::uint32_t sent = 1; sent <= 6 * UploadQueue::kSendsPerSlot; ++sent) {
+  for (std::uint32_t sent = 1; sent <= 6 * kDefaultTuning.sends_per_slot; ++sent) {
     finish_one(true);
     CAPTURE(sent);
-    CHECK(start_all() == std::min<std::size_t>(1 + sent / UploadQueue::kSendsPerSlot, 3));
+    CHECK(start_all() == std::min<std::size_t>(1 + sent / kDefaultTuning.sends_per_slot, 3));
   }
 }
 

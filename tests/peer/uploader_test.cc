@@ -110,7 +110,7 @@ TEST_CASE_METHOD(TwoUploads,
   CHECK(large.sent_to<Reject>(large_1).empty());
   large.uploader.on_timeout(now + kMaxQueueWait);
   CHECK(large.sent_to<Reject>(large_1) == std::vector{Reject{5, RejectReason::kBusy}});
-  CHECK(kMaxQueueWait < SwarmConfig().stuck_after);
+  CHECK(kMaxQueueWait < ProbeConfig().stuck_after);
 }
 
 TEST_CASE("Uploader: background requests of one content get fewer slots, but some") {

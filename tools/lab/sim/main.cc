@@ -16,6 +16,7 @@
 #include "base/units.h"
 #include "tools/lab/sim/report.h"
 #include "tools/lab/sim/scenario.h"
+#include "tools/lab/sim/tuning_flags.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -155,16 +156,15 @@ void add_options(CLI::App& app, Options& options) {
   app.add_option("--limit", options.limit_s, "fail after this many virtual seconds");
   app.add_option("--random", options.random_runs,
                  "run this many small random scenarios with faults instead, from --seed on");
-  app.add_option("--degree", s.tuning.degree, "neighbours that a peer dials")
-      ->take_last()
-      ->group("Schedule");
-  app.add_option("--max-neighbours", s.tuning.max_neighbours)->take_last()->group("Schedule");
-  app.add_option("--window", s.schedule.min_window_chunks)->take_last()->group("Schedule");
   add_parsed(app, "--window-bytes", "most bytes outstanding", size(s.schedule.max_window_bytes));
-  add_parsed(app, "--window-time", "that a window must bridge besides round trips",
-             time(s.schedule.window_time));
-  app.add_option("--seed-slots", s.schedule.seeder_slots)->take_last()->group("Schedule");
-  app.add_option("--slots", s.schedule.upload_slots)->take_last()->group("Schedule");
+  app.add_option_function<std::vector<std::string>>(
+      "--set",
+      [&s](const std::vector<std::string>& assignments) {
+        for (const std::string& assignment : assignments)
+          if (const Status status = set_tuning(assignment, s.tuning); !status)
+            throw CLI::ValidationError("--set", status.error().message);
+      },
+      "NAME=VALUE: changes a field of peer/tuning.h, as degree=12 or window_time=20ms");
   app.config_formatter(std::make_shared<ScenarioFile>());
   app.set_config("--scenario", "", "a scenario file: the same keys as these flags (TOML)");
   app.allow_config_extras(false);
@@ -231,6 +231,7 @@ int run_random(const Options& options) {
   std::uint32_t failed = 0;
   for (std::uint64_t seed = first; seed < first + options.random_runs; ++seed) {
     Scenario scenario = random_scenario(seed);
+    scenario.tuning = options.scenario.tuning;
     if (options.scenario.origin) make_origin(scenario);
     try {
       World world(scenario);

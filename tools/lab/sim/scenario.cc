@@ -9,6 +9,7 @@
 #include "base/random.h"
 #include "base/units.h"
 #include "tools/lab/sim/control_traffic.h"
+#include "tools/lab/sim/tuning_flags.h"
 #include "tracker/announcer.h"
 
 namespace p2p::sim {
@@ -300,6 +301,8 @@ std::string to_flags(const Scenario& s) {
   if (!s.tracker) absl::StrAppend(&flags, " --no-tracker");
   if (!s.direct && !s.origin) absl::StrAppend(&flags, " --no-direct");
   if (s.origin) absl::StrAppend(&flags, " --origin");
+  for (const std::string& changed : changed_tuning(s.tuning))
+    absl::StrAppend(&flags, " --set ", changed);
   return flags;
 }
 
