@@ -47,6 +47,10 @@ enum class EventKind : std::uint8_t {
   kOwnerUnreachable,  // as kOwnerUp: the dial has timed out
   kMeterLink,         // a: link
   kTick,              // a: session, c: the host's life
+  kVanish,
+  kPartitionBegins,
+  kPartitionEnds,
+  kSeedersLeave,
   kCount,
 };
 

@@ -133,6 +133,24 @@ void add_options(CLI::App& app, Options& options) {
              with(parse_events));
   add_parsed(app, "--racks", "racks, and the rate between a rack and the rest: 4:1GB/s",
              with(parse_racks));
+  app.add_flag("--nat", s.nat, "each rack but the first is a site behind NAT");
+  add_parsed(
+      app, "--second-network",
+      "share of the peers that have another address, as the seeders do, and its rate: 0.5:1GB/s",
+      with(parse_second_network));
+  add_parsed(app, "--head-start", "by which the slow peers come before the others: 3s",
+             time(s.head_start));
+  app.add_option("--background", s.background, "so many contents have background priority");
+  add_parsed(app, "--vanish",
+             "share of the peers whose packets are all lost, and from when: 0.3@25%",
+             with(parse_vanish));
+  add_parsed(app, "--partition", "cuts every second peer off, from and to: 20%:80%",
+             with(parse_partition));
+  add_parsed(app, "--seeders-leave", "when: 120% of the fluid bound, or 8s",
+             [&s](const std::string& text) -> Status {
+               P2P_ASSIGN(s.seeders_leave, parse_moment(text));
+               return {};
+             });
   app.add_flag("!--no-zones", s.zones, "hosts do not say in which rack they are");
   add_parsed(app, "--linger", "how long a complete peer goes on giving; as `p2p fetch` by default",
              [&s](const std::string& text) -> Status {
@@ -174,7 +192,8 @@ void add_options(CLI::App& app, Options& options) {
 Duration limit_of(const Scenario& scenario) {
   double seconds = 50 * scenario.fluid_bound_seconds() + 600;
   // A seeder may have to send a copy to each of them.
-  seconds += 2 * scenario.closed * scenario.peers * scenario.fluid_bound_seconds();
+  seconds +=
+      2 * (scenario.nat ? 1 : scenario.closed) * scenario.peers * scenario.fluid_bound_seconds();
   if (scenario.slow > 0)
     seconds += 10 * static_cast<double>(scenario.total_bytes()) / scenario.slow_rate;
   if (scenario.arrival == Scenario::Arrival::kPoisson)
@@ -182,7 +201,9 @@ Duration limit_of(const Scenario& scenario) {
   double last_event = 0;
   for (const ListedEvent& event : scenario.events)
     last_event = std::max(last_event, scenario.seconds_of(event.at));
-  return from_seconds(seconds + last_event) + scenario.arrive_over + scenario.jitter;
+  if (scenario.partition) seconds += scenario.seconds_of(scenario.partition->to);
+  return from_seconds(seconds + last_event) + scenario.head_start + scenario.arrive_over +
+         scenario.jitter;
 }
 
 double seconds_since(std::chrono::steady_clock::time_point start) {

@@ -49,6 +49,23 @@ Status parse_size_range(const std::string& text, std::uint64_t& smallest, std::u
   return {};
 }
 
+Result<Period> parse_period(const std::string& text) {
+  const std::size_t colon = text.find(':');
+  if (colon == std::string::npos) return bad("two moments", text, "20%:80%");
+  Period period;
+  P2P_ASSIGN(period.from, parse_moment(text.substr(0, colon)));
+  P2P_ASSIGN(period.to, parse_moment(text.substr(colon + 1)));
+  return period;
+}
+
+Status parse_share_and_rate(const std::string& text, double& share, double& rate) {
+  const std::size_t colon = text.find(':');
+  if (colon == std::string::npos) return bad("a share and a rate", text, "0.1:2.5Mbit/s");
+  P2P_ASSIGN(share, parse_share(text.substr(0, colon)));
+  P2P_ASSIGN(rate, parse_link_rate(text.substr(colon + 1)));
+  return {};
+}
+
 std::string rate_text(double rate) { return absl::StrCat(std::llround(rate), "B/s"); }
 std::string time_text(Duration time) { return absl::StrCat(time.count() / 1000, "us"); }
 
@@ -94,6 +111,35 @@ void draw_crowd(Scenario& s, Random& random) {
   if (random.chance(0.5)) s.closed = random.chance(0.5) ? 1 : short_share(random.unit());
   if (random.chance(0.3)) s.seeder_connections = 40 + static_cast<std::uint32_t>(random.below(40));
   if (random.chance(0.5)) s.linger.reset();
+}
+
+// Gives a random scenario what real fleets have.
+void draw_fleet(Scenario& s, Random& random) {
+  const auto moment = [&](double from, double to) {
+    return Moment{short_share(from + (to - from) * random.unit()), true};
+  };
+  if (s.slow > 0 && random.chance(0.5)) s.head_start = whole_us(5 * random.unit());
+  if (s.contents > 1 && random.chance(0.5))
+    s.background = static_cast<std::uint32_t>(random.below(s.contents));
+  if (s.gather) return;
+
+  if (s.racks > 1) {
+    s.nat = random.chance(0.5);
+  } else if (s.direct && random.chance(0.3)) {
+    s.second_share = random.chance(0.5) ? 1 : short_share(random.unit());
+    s.second_rate = whole(s.up * std::pow(4, 2 * random.unit() - 1));
+  }
+
+  const std::uint64_t fault = random.below(4);
+  if (fault == 0) {
+    s.vanish = short_share(0.5 * random.unit());
+    s.vanish_at = moment(0, 1);
+  } else if (fault == 1) {
+    s.partition = {moment(0, 0.5), moment(0.501, 1.5)};
+    s.stall_timeout += whole_us(s.seconds_of(s.partition->to)) + tracker::kLastRetry;
+  } else if (fault == 2 && s.tracker && !s.has_tracker_down && s.closed == 0 && !s.nat) {
+    s.seeders_leave = moment(0.5, 2);
+  }
 }
 
 }  // namespace
@@ -154,10 +200,23 @@ Status parse_churn(const std::string& text, Scenario& scenario) {
 }
 
 Status parse_slow(const std::string& text, Scenario& scenario) {
-  const std::size_t colon = text.find(':');
-  if (colon == std::string::npos) return bad("a share and a rate", text, "0.1:2.5Mbit/s");
-  P2P_ASSIGN(scenario.slow, parse_share(text.substr(0, colon)));
-  P2P_ASSIGN(scenario.slow_rate, parse_link_rate(text.substr(colon + 1)));
+  return parse_share_and_rate(text, scenario.slow, scenario.slow_rate);
+}
+
+Status parse_second_network(const std::string& text, Scenario& scenario) {
+  return parse_share_and_rate(text, scenario.second_share, scenario.second_rate);
+}
+
+Status parse_vanish(const std::string& text, Scenario& scenario) {
+  const std::size_t at = text.find('@');
+  if (at == std::string::npos) return bad("a share and a moment", text, "0.3@25%");
+  P2P_ASSIGN(scenario.vanish, parse_share(text.substr(0, at)));
+  P2P_ASSIGN(scenario.vanish_at, parse_moment(text.substr(at + 1)));
+  return {};
+}
+
+Status parse_partition(const std::string& text, Scenario& scenario) {
+  P2P_ASSIGN(scenario.partition, parse_period(text));
   return {};
 }
 
@@ -170,10 +229,9 @@ Status parse_parts(const std::string& text, Scenario& scenario) {
 }
 
 Status parse_tracker_down(const std::string& text, Scenario& scenario) {
-  const std::size_t colon = text.find(':');
-  if (colon == std::string::npos) return bad("two moments", text, "20%:80%");
-  P2P_ASSIGN(scenario.tracker_from, parse_moment(text.substr(0, colon)));
-  P2P_ASSIGN(scenario.tracker_to, parse_moment(text.substr(colon + 1)));
+  P2P_ASSIGN(const Period period, parse_period(text));
+  scenario.tracker_from = period.from;
+  scenario.tracker_to = period.to;
   scenario.has_tracker_down = true;
   return {};
 }
@@ -227,11 +285,24 @@ Status check(const Scenario& scenario) {
       std::any_of(scenario.events.begin(), scenario.events.end(),
                   [&](const ListedEvent& event) { return is_too_late(event.at); }))
     return fail("nothing may happen later than after 1,000,000 s");
+  if ((scenario.partition && is_too_late(scenario.partition->to)) ||
+      (scenario.seeders_leave && is_too_late(*scenario.seeders_leave)) ||
+      is_too_late(scenario.vanish_at))
+    return fail("nothing may happen later than after 1,000,000 s");
+  if (scenario.partition &&
+      scenario.seconds_of(scenario.partition->from) >= scenario.seconds_of(scenario.partition->to))
+    return fail("the partition must begin before it ends");
+  if (scenario.nat && (scenario.racks < 2 || scenario.gather || scenario.second_rate > 0))
+    return fail("--nat needs --racks, and combines with neither --gather nor --second-network");
   return check_events(scenario);
 }
 
 std::uint32_t Scenario::slow_peers() const {
   return static_cast<std::uint32_t>(std::lround(slow * peers));
+}
+
+std::uint32_t Scenario::second_peers() const {
+  return static_cast<std::uint32_t>(std::lround(second_share * peers));
 }
 
 std::uint32_t Scenario::part_peers() const {
@@ -294,6 +365,17 @@ std::string to_flags(const Scenario& s) {
                     moment_text(s.tracker_to));
   if (!s.events.empty()) absl::StrAppend(&flags, " --events '", events_text(s), "'");
   if (s.racks > 1) absl::StrAppend(&flags, " --racks ", s.racks, ":", rate_text(s.rack_rate));
+  if (s.nat) absl::StrAppend(&flags, " --nat");
+  if (s.second_rate > 0)
+    absl::StrAppend(&flags, " --second-network ", s.second_share, ":", rate_text(s.second_rate));
+  if (s.head_start > Duration::zero())
+    absl::StrAppend(&flags, " --head-start ", time_text(s.head_start));
+  if (s.background > 0) absl::StrAppend(&flags, " --background ", s.background);
+  if (s.vanish > 0) absl::StrAppend(&flags, " --vanish ", s.vanish, "@", moment_text(s.vanish_at));
+  if (s.partition)
+    absl::StrAppend(&flags, " --partition ", moment_text(s.partition->from), ":",
+                    moment_text(s.partition->to));
+  if (s.seeders_leave) absl::StrAppend(&flags, " --seeders-leave ", moment_text(*s.seeders_leave));
   if (!s.zones) absl::StrAppend(&flags, " --no-zones");
   if (s.linger) absl::StrAppend(&flags, " --linger ", time_text(*s.linger));
   if (s.disk > 0) absl::StrAppend(&flags, " --disk ", rate_text(s.disk));
@@ -310,6 +392,8 @@ void make_origin(Scenario& scenario) {
   scenario.origin = true;
   scenario.gather = false;
   scenario.parts = scenario.closed = 0;
+  scenario.partition.reset();  // the origin is always there
+  scenario.seeders_leave.reset();
   scenario.smallest_file = scenario.largest_file = 0;  // a blob has chunks of equal size
   scenario.seeders = 1;
   scenario.tracker = true;
@@ -380,6 +464,7 @@ Scenario random_scenario(std::uint64_t seed) {
   }
   if (Random crowd = random.fork("crowd"); s.contents == 1 && crowd.chance(0.4))
     draw_crowd(s, crowd);
+  if (Random fleet = random.fork("fleet"); fleet.chance(0.5)) draw_fleet(s, fleet);
   // A host that arrives during the outage knows nobody.
   if (s.has_tracker_down && !s.direct)
     s.stall_timeout += whole_us(s.seconds_of(s.tracker_to)) + tracker::kLastRetry;

@@ -32,6 +32,10 @@ struct Moment {
   bool is_share = false;
 };
 
+struct Period {
+  Moment from, to;
+};
+
 // One of the events that a scenario lists.
 struct ListedEvent {
   Moment at;          // from when the first peer may come
@@ -65,8 +69,9 @@ struct Scenario {
   // If set, every peer starts to fetch one more content late_after its arrival.
   std::uint64_t late_bytes = 0;
   Duration late_after{};
-  Duration jitter{};    // maximum random delay of each fetch
-  bool gather = false;  // there are no seeders: the peers seed the contents, round robin
+  Duration jitter{};             // maximum random delay of each fetch
+  std::uint32_t background = 0;  // the first so many contents are fetched at background priority
+  bool gather = false;           // there are no seeders: the peers seed the contents, round robin
 
   enum class Arrival { kSpread, kPoisson };
   Arrival arrival = Arrival::kSpread;
@@ -80,14 +85,25 @@ struct Scenario {
 
   double slow = 0;  // share of the peers with slow_rate, both ways
   double slow_rate = 0;
-  double closed = 0;  // share of the peers that accept no connections
-  double liars = 0;   // share of the peers whose chunks are corrupt
+  Duration head_start{};  // of the slow peers
+  double closed = 0;      // share of the peers that accept no connections
+  double liars = 0;       // share of the peers whose chunks are corrupt
   // Share of the peers that want only a part of the content, and how much of it. Their parts follow
   // one another, and begin anew at its end.
   double parts = 0, part_share = 0;
   bool has_tracker_down = false;
   Moment tracker_from, tracker_to;
   std::vector<ListedEvent> events;  // who is restarted while it runs, or is complete, is left alone
+  // Share of the peers whose packets are all lost from vanish_at on.
+  double vanish = 0;
+  Moment vanish_at;
+  // Every second peer is cut off from the others, the seeders and the tracker.
+  std::optional<Period> partition;
+  // Peers may then give up, but only once a chunk that they want is on no host.
+  std::optional<Moment> seeders_leave;
+  // The seeders and this share of the peers have another address, with links of that rate.
+  double second_share = 0, second_rate = 0;
+  bool nat = false;  // each rack but the first is a site behind NAT, and has no seeder
   std::uint32_t racks = 1;
   double rack_rate = 0;  // between a rack and the rest, each way
   bool zones = true;     // the hosts of a rack name it as their zone
@@ -122,6 +138,7 @@ struct Scenario {
     return gather ? host == content % peers : host >= peers;
   }
   double seeder_up() const { return seed_up > 0 ? seed_up : up; }
+  std::uint32_t second_peers() const;
   // Of those that are not slow.
   std::uint32_t slow_peers() const;
   std::uint32_t part_peers() const;
@@ -130,7 +147,8 @@ struct Scenario {
   Bitfield wanted_by(std::uint32_t peer, ContentIndex content) const;
 
   // The least time in which fluid could be spread: the slowest of the seeders' uplinks for one
-  // copy, a downlink for one, and all uplinks for all copies. Of what somebody wants.
+  // copy, a downlink or a rack's link for one, and all uplinks for all copies. Of what somebody
+  // wants.
   double fluid_bound_seconds() const;
   // The same where chunks are relayed whole: floor(log2 N) chunk times more (for equal links and
   // one seeder; several start more trees).
@@ -148,15 +166,18 @@ Result<Moment> parse_moment(const std::string& text);
 std::string moment_text(const Moment& moment);
 
 // Each sets what a flag of this form says; a message for the person where it does not parse.
-Status parse_arrive(const std::string& text, Scenario& scenario);        // "5s", "poisson:100"
-Status parse_churn(const std::string& text, Scenario& scenario);         // "0.05", "0.25@50%+2s"
-Status parse_slow(const std::string& text, Scenario& scenario);          // "0.1:2.5Mbit/s"
-Status parse_parts(const std::string& text, Scenario& scenario);         // "0.5:0.1"
-Status parse_tracker_down(const std::string& text, Scenario& scenario);  // "20%:80%"
-Status parse_racks(const std::string& text, Scenario& scenario);         // "4:1GB/s"
-Status parse_files(const std::string& text, Scenario& scenario);         // "4KB:3MB"
-Status parse_sizes(const std::string& text, Scenario& scenario);         // "1MB:1GB"
-Status parse_late(const std::string& text, Scenario& scenario);          // "4MiB@3s"
+Status parse_arrive(const std::string& text, Scenario& scenario);          // "5s", "poisson:100"
+Status parse_churn(const std::string& text, Scenario& scenario);           // "0.05", "0.25@50%+2s"
+Status parse_slow(const std::string& text, Scenario& scenario);            // "0.1:2.5Mbit/s"
+Status parse_parts(const std::string& text, Scenario& scenario);           // "0.5:0.1"
+Status parse_tracker_down(const std::string& text, Scenario& scenario);    // "20%:80%"
+Status parse_vanish(const std::string& text, Scenario& scenario);          // "0.3@25%"
+Status parse_partition(const std::string& text, Scenario& scenario);       // "20%:80%"
+Status parse_second_network(const std::string& text, Scenario& scenario);  // "0.5:10MB/s"
+Status parse_racks(const std::string& text, Scenario& scenario);           // "4:1GB/s"
+Status parse_files(const std::string& text, Scenario& scenario);           // "4KB:3MB"
+Status parse_sizes(const std::string& text, Scenario& scenario);           // "1MB:1GB"
+Status parse_late(const std::string& text, Scenario& scenario);            // "4MiB@3s"
 // A list in TOML, as the lab's: [{ at = "50%", do = "kill", host = "fetcher-7" }].
 Status parse_events(const std::string& text, Scenario& scenario);
 std::string events_text(const Scenario& scenario);

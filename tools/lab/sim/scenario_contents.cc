@@ -41,22 +41,31 @@ std::vector<p2p::Entry> draw_files(const Scenario& s, ContentIndex content) {
 }
 
 double peer_uplinks(const Scenario& s) {
-  return (s.peers - s.slow_peers()) * s.up + s.slow_peers() * s.slow_rate;
+  return (s.peers - s.slow_peers()) * s.up + s.slow_peers() * s.slow_rate +
+         s.second_peers() * s.second_rate;
 }
 
 double slowest_downlink(const Scenario& s) {
-  return s.slow_peers() > 0 ? std::min(s.down, s.slow_rate) : s.down;
+  const double first = s.slow_peers() > 0 ? std::min(s.down, s.slow_rate) : s.down;
+  return first + (s.second_peers() > 0 ? s.second_rate : 0);
+}
+
+// A rack without a seeder gets at least one copy through its link.
+double rack_bound(const Scenario& s, double size) {
+  const std::uint32_t seeded_racks = s.nat ? 1 : s.seeders;
+  if (std::min(s.racks, s.peers) <= seeded_racks || s.second_rate > 0) return 0;
+  return (s.part_peers() > 0 ? s.part_share : 1) * size / s.rack_rate;
 }
 
 // The bound for `size` bytes that start at the seeders.
 double seeded_bound(const Scenario& s, double size) {
-  const double seeder_ups = s.seeders * s.seeder_up();
+  const double seeder_ups = s.seeders * (s.seeder_up() + s.second_rate);
   const double part_count = s.part_peers();
   const double copies = s.peers - part_count + part_count * s.part_share;
   const double wanted_by_any = std::min(1.0, copies) * size;
   const double largest_fetch = part_count < s.peers ? size : s.part_share * size;
   return std::max({wanted_by_any / seeder_ups, largest_fetch / slowest_downlink(s),
-                   copies * size / (seeder_ups + peer_uplinks(s))});
+                   copies * size / (seeder_ups + peer_uplinks(s)), rack_bound(s, size)});
 }
 
 // The bound for `size` bytes of which each peer seeds between `least` and `most`. Slow peers are

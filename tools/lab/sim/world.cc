@@ -17,15 +17,6 @@ constexpr std::size_t kTooManyForCache = 200;
 // Slices of time in which it is counted what was sent.
 constexpr double kSlicesInBound = 100;
 
-IpAddress address_of(HostIndex host, std::uint32_t rack) {
-  // 10.rack.x.y, or 10.x.y.z where there is one rack.
-  std::array<std::uint8_t, 4> bytes{10, static_cast<std::uint8_t>(host >> 16),
-                                    static_cast<std::uint8_t>(host >> 8),
-                                    static_cast<std::uint8_t>(host)};
-  if (rack > 0) bytes[1] = static_cast<std::uint8_t>(128 + rack);
-  return *IpAddress::from_bytes(bytes);
-}
-
 Manifest make_manifest(const Layout& layout, Random random) {
   Manifest manifest;
   manifest.name = "content";
@@ -63,18 +54,23 @@ World::World(const Scenario& scenario)
   for (HostIndex i = 0; i < count; ++i) {
     Host& host = hosts_[i];
     host.report.seeder = i >= scenario_.peers;
-    host.rack = host.report.seeder ? (i - scenario_.peers) % scenario_.racks : i % scenario_.racks;
+    const std::uint32_t seeder_rack = scenario_.nat ? 0 : (i - scenario_.peers) % scenario_.racks;
+    host.rack = host.report.seeder ? seeder_rack : i % scenario_.racks;
+    host.has_second_network =
+        scenario_.second_rate > 0 && (host.report.seeder || i < scenario_.second_peers());
     host.report.rack = host.rack;
     host.report.wants_part = i < scenario_.part_peers();
-    host.endpoint = {address_of(i, scenario_.racks > 1 ? host.rack + 1 : 0), kFirstPort};
+    host.endpoint = {address_of(i, Network::kFirst), kFirstPort};
   }
   plan_faults();
   for (HostIndex i = 0; i < count; ++i) {
     Host& host = hosts_[i];
     const bool slow = host.report.slow;
     const double up = host.report.seeder ? scenario_.seeder_up() : scenario_.up;
-    host.up = add_host_link(slow ? scenario_.slow_rate : up);
-    host.down = add_host_link(slow ? scenario_.slow_rate : scenario_.down);
+    host.first = {add_host_link(slow ? scenario_.slow_rate : up),
+                  add_host_link(slow ? scenario_.slow_rate : scenario_.down)};
+    if (host.has_second_network)
+      host.second = {add_host_link(scenario_.second_rate), add_host_link(scenario_.second_rate)};
     if (!host.report.seeder && !host.report.liar) ++unfinished_;
   }
   sessions_.resize(std::size_t{count} * scenario_.content_count());
@@ -91,7 +87,8 @@ World::World(const Scenario& scenario)
       at += -std::log(1 - arrivals.unit()) / scenario_.arrive_rate;
     else
       at = to_seconds(scenario_.arrive_over) * i / scenario_.peers;
-    events_.push(Time{} + ready + from_seconds(at), EventKind::kArrive, i);
+    const Duration later = hosts_[i].report.slow ? Duration{} : scenario_.head_start;
+    events_.push(Time{} + ready + later + from_seconds(at), EventKind::kArrive, i);
   }
   plan_events(Time{} + ready);
 }
@@ -212,11 +209,19 @@ void World::dispatch(const Event& event) {
     case EventKind::kOwnerTimer:
       return on_owner_timer(event.a);
     case EventKind::kTrackerDown:
-      return on_tracker_down();
+      return stop_owner(0);
     case EventKind::kTrackerUp:
       return on_tracker_up();
     case EventKind::kListed:
       return on_listed(scenario_.events[event.a]);
+    case EventKind::kVanish:
+      return on_vanish();
+    case EventKind::kPartitionBegins:
+      return on_partition();
+    case EventKind::kPartitionEnds:
+      return update_flows();
+    case EventKind::kSeedersLeave:
+      return on_seeders_leave();
     case EventKind::kCount:
       break;
   }
@@ -239,7 +244,8 @@ std::string World::describe_unfinished(std::size_t most) const {
   for (SessionIndex i = 0; i < sessions_.size() && most > 0; ++i) {
     const Session& session = sessions_[i];
     const HostReport& host = hosts_[session.host].report;
-    if (session.report.seeds || session.report.completed != kNever || host.liar) continue;
+    if (session.report.seeds || session.report.completed != kNever || host.liar || host.vanished)
+      continue;
     --most;
     text += describe_session(i);
   }

@@ -8,8 +8,9 @@
 // What stands for the product's shell is in world_sessions.cc (actions and timers),
 // world_connections.cc (dials and messages), world_owners.cc (discovery), world_data.cc (chunks on
 // links and disks) and world_origin.cc (what is read from an origin); world_faults.cc kills,
-// restarts and lies. Handshakes and messages go ahead of chunk data, and take their share of the
-// links (ControlTraffic). A dial has the product's timeout.
+// restarts and lies, and world_network.cc says who reaches whom. Handshakes and messages go ahead
+// of chunk data, and take their share of the links (ControlTraffic). A dial has the product's
+// timeout.
 //
 // Everything that a core does is held against what it may do (Broken names what was broken):
 // - only verified chunks are advertised, and sent;
@@ -18,7 +19,8 @@
 //   banned;
 // - bytes that are requested and not here stay within the window's cap; no queue grows past its
 // cap;
-// - every peer that is alive, and no liar, completes, and none gives up.
+// - every peer that is alive, and no liar, completes, and none gives up while the data is on some
+// host.
 #pragma once
 
 #include <array>
@@ -64,6 +66,7 @@ struct HostReport {
   bool seeder = false, slow = false, liar = false;
   bool wants_part = false;
   bool closed = false;  // accepts no connections
+  bool vanished = false;
   bool killed = false;  // or named by an event that the scenario lists
   std::uint32_t rack = 0;
   std::uint32_t accepted = 0;  // connections, including those that it turned away
@@ -114,6 +117,16 @@ class World {
  private:
   static constexpr std::uint16_t kFirstPort = 7000;
 
+  enum class Network : std::uint8_t { kFirst, kSecond };
+  struct Route {
+    HostIndex host;
+    Network network;
+    bool is_reachable;
+  };
+  struct HostLinks {
+    LinkId up = 0, down = 0;
+  };
+
   // In Core, Session and End, the fields that most events use come first.
 
   // The state of a session that is lost when its host is killed.
@@ -145,15 +158,20 @@ class World {
     SessionReport report;
   };
   struct alignas(kCacheLineBytes) Host {
+    const HostLinks& on(Network network) const {
+      return network == Network::kFirst ? first : second;
+    }
+
     std::unique_ptr<peer::HostState> process;  // while it is alive
     std::uint32_t rack = 0;
-    LinkId up, down;
+    HostLinks first, second;
     std::uint32_t lives = 0;
     std::uint32_t connections = 0;  // open ones, of peers and announcers
     HostReport report;
     std::uint32_t unfinished = 0;  // fetches, including those that start later
     bool seeds = false;            // at least one content, so it never leaves
     bool loses_chunks = false;
+    bool has_second_network = false;
     Time disk_free_at{};
     Endpoint endpoint;  // of this life
   };
@@ -172,6 +190,7 @@ class World {
     SessionIndex session;
     std::uint32_t life = 0;
     bool open = false;
+    Network network = Network::kFirst;
     std::uint32_t told = 0;  // bytes of the first send that the receiver has been told of
     ChunkList expected;      // to be received here
     // What this side sends: the first of the queue is on the links.
@@ -264,13 +283,28 @@ class World {
   void on_wake(SessionIndex index);
   void on_tick(SessionIndex index, std::uint32_t life);
   void give_up(SessionIndex index);
+  bool is_data_lost(SessionIndex index) const;
   void act(SessionIndex index, peer::SessionAction& action);
   void send_manifest(EndIndex end, std::uint32_t offset);
   void check_bye(EndIndex end, const peer::Bye& bye) const;
   void completed(SessionIndex index);
 
-  // world_connections.cc
+  // world_network.cc. No host stands for the tracker.
+  IpAddress address_of(HostIndex host, Network network) const;
+  IpAddress address_seen(HostIndex host, std::optional<HostIndex> by, Network network) const;
   std::vector<Endpoint> seeder_endpoints() const;
+  Route route(HostIndex from, const IpAddress& to) const;
+  std::string zone_of(HostIndex index) const;
+  // Returns the present unless the path is cut.
+  Time passable_from(std::optional<HostIndex> a, std::optional<HostIndex> b) const;
+  bool is_cut(EndIndex end) const {
+    return has_outage_ && passable_from(session_at(end).host, session_at(end ^ 1).host) > now_;
+  }
+  void on_partition();
+  void on_vanish();
+  void update_flows();
+
+  // world_connections.cc
   void dial(SessionIndex index, const peer::Dial& call);
   void on_dial_arrived(EndIndex index);
   void send(EndIndex from, peer::Message&& message);
@@ -288,13 +322,15 @@ class World {
   LinkId add_host_link(double bytes_per_second);
   Duration carry(LinkId link, std::size_t bytes);
   // The time that these bytes spend on the hosts' links. No host: the tracker.
-  Duration transmit(std::optional<HostIndex> from, std::optional<HostIndex> to, std::size_t bytes);
+  Duration transmit(std::optional<HostIndex> from, std::optional<HostIndex> to, std::size_t bytes,
+                    Network network = Network::kFirst);
   // The same for a handshake, with its latencies, or up to its timeout.
   struct Handshake {
     bool succeeds;
     Duration time;
   };
-  Handshake shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies);
+  Handshake shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies,
+                        Network network = Network::kFirst, bool is_reachable = true);
   // False: the host turns the connection away.
   bool accept(HostIndex index);
   void on_meter_link(LinkId link);
@@ -315,7 +351,7 @@ class World {
   void on_from_owner(const OwnerInFlight& message);
   void on_owner_timer(std::uint32_t owner);
   void send_owner(EventKind kind, std::uint32_t connection, tracker::Message message);
-  void on_tracker_down();
+  void stop_owner(std::uint32_t owner);
   void on_tracker_up();
   void drop_owner_connection(std::uint32_t connection);
   OwnerConnection& owner_connection(std::uint32_t connection) {
@@ -327,12 +363,12 @@ class World {
   void begin_send(EndIndex end, ChunkIndex chunk);
   void stop_send(EndIndex end, ChunkIndex chunk);
   void start_flow(EndIndex end);
+  void resume_flow(EndIndex end);
+  void stop_flow(EndIndex end);
   void next_send(EndIndex end);
   void advance(EndIndex end);
   void schedule_end(EndIndex end);
   void drop_queue(EndIndex end);
-  std::string zone_of(HostIndex index) const;
-  HostIndex host_of(const Endpoint& endpoint) const;
   void settle_flows();
   void fetch_changed(std::span<const FlowId> flows) const;
   void on_flow_end(EndIndex end);
@@ -361,6 +397,7 @@ class World {
   void plan_faults();
   void plan_events(Time from);
   void on_listed(const ListedEvent& event);
+  void on_seeders_leave();
   void kill(HostIndex index);
   void restart(HostIndex index);
   void check_cap(SessionIndex session, const char* what, std::size_t size, std::size_t cap) const;
@@ -372,6 +409,8 @@ class World {
   Random loss_random_;
   Time now_{};
   Time end_of_time_ = kNever;
+  bool has_outage_ = false;  // spares most runs the search for one
+  Time partition_until_{};
   EventQueue events_;
   Links links_;
   ControlTraffic control_;

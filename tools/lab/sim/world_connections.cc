@@ -21,38 +21,24 @@ constexpr Duration kLeastLate = std::chrono::milliseconds(2);
 
 }  // namespace
 
-HostIndex World::host_of(const Endpoint& endpoint) const {
-  const ByteView bytes = endpoint.address.wire_bytes();
-  const HostIndex high = scenario_.racks > 1 ? 0 : HostIndex{bytes[1]} << 16;
-  return high | HostIndex{bytes[2]} << 8 | bytes[3];
-}
-
-// A rack is a zone.
-std::string World::zone_of(HostIndex index) const {
-  return scenario_.racks > 1 && scenario_.zones ? absl::StrCat("rack-", hosts_[index].rack) : "";
-}
-
-std::vector<Endpoint> World::seeder_endpoints() const {
-  std::vector<Endpoint> seeders;
-  for (HostIndex i = scenario_.peers; i < hosts_.size(); ++i) seeders.push_back(hosts_[i].endpoint);
-  return seeders;
-}
-
 void World::dial(SessionIndex index, const peer::Dial& call) {
   const Endpoint& endpoint = call.endpoint;
+  const HostIndex from = sessions_[index].host;
+  const Route to = route(from, endpoint.address);
   Core& core = *sessions_[index].core;
   const auto dialler = static_cast<EndIndex>(ends_.size());
-  for (SessionIndex session : {index, session_of(host_of(endpoint), sessions_[index].content)}) {
+  for (SessionIndex session : {index, session_of(to.host, sessions_[index].content)}) {
     End& end = ends_.add();
     end.session = session;
     end.endpoint = endpoint;
+    end.network = to.network;
   }
   ends_[dialler].open = true;
   ends_[dialler].life = core.life;
   core.ends.push_back(dialler);
   core.session.on_dialling(dialler + 1, call, now_);
-  ++hosts_[sessions_[index].host].connections;
-  const Handshake attempt = shake_hands(sessions_[index].host, host_of(endpoint), kDialLatencies);
+  ++hosts_[from].connections;
+  const Handshake attempt = shake_hands(from, to.host, kDialLatencies, to.network, to.is_reachable);
   if (attempt.succeeds)
     events_.push(now_ + attempt.time, EventKind::kDialArrived, dialler + 1);
   else
@@ -78,23 +64,25 @@ void World::on_meter_link(LinkId link) {
 }
 
 Duration World::transmit(std::optional<HostIndex> from, std::optional<HostIndex> to,
-                         std::size_t bytes) {
-  const Duration up = from ? carry(hosts_[*from].up, bytes) : Duration{};
-  const Duration down = to ? carry(hosts_[*to].down, bytes) : Duration{};
+                         std::size_t bytes, Network network) {
+  const Duration up = from ? carry(hosts_[*from].on(network).up, bytes) : Duration{};
+  const Duration down = to ? carry(hosts_[*to].on(network).down, bytes) : Duration{};
   // Most messages then take just the latency, for which the EventQueue is fastest.
   const Duration delay = std::max(up, down);
   return delay * kNegligibleDelays < scenario_.latency ? Duration{} : delay;
 }
 
-World::Handshake World::shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies) {
+World::Handshake World::shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies,
+                                    Network network, bool is_reachable) {
   const net::ConnectionTimeouts timeouts;
-  if (to && hosts_[*to].report.closed) {
-    transmit(from, to, kSynRetries * kPacketBytes);
+  if (!is_reachable || (to && hosts_[*to].report.closed) || passable_from(from, to) > now_) {
+    transmit(from, is_reachable ? to : std::nullopt, kSynRetries * kPacketBytes);
     return {false, timeouts.handshake};
   }
 
   // Each side waits for its queue twice.
-  const Duration queued = transmit(from, to, kDiallerBytes) + transmit(to, from, kListenerBytes);
+  const Duration queued =
+      transmit(from, to, kDiallerBytes, network) + transmit(to, from, kListenerBytes, network);
   const Duration time = latencies * scenario_.latency + 2 * queued;
   if (to) ++hosts_[*to].report.accepted;
   return {time < timeouts.slow_handshake, std::min(time, timeouts.slow_handshake)};
@@ -112,7 +100,7 @@ void World::on_dial_arrived(EndIndex index) {
   if (!ends_[dialler].open || !is_alive(dialler)) return;
   End& end = ends_[index];
   Session& session = sessions_[end.session];
-  if (!session.core || host_at(index).endpoint != end.endpoint)
+  if (!session.core || host_at(index).endpoint.port != end.endpoint.port)
     return on_closed(dialler, peer::CloseCause::kLost);
   if (!accept(session.host)) return on_closed(dialler, peer::CloseCause::kBusy);
 
@@ -120,18 +108,22 @@ void World::on_dial_arrived(EndIndex index) {
   end.life = session.core->life;
   session.core->ends.push_back(index);
   for (const EndIndex side : {index, dialler}) {
-    const Host& other = host_at(side ^ 1);
-    ends_[side].peer = other.process->self;
-    core_at(side).on_opened(
-        side + 1, {ends_[side].peer, other.endpoint.address, content_of(end.session).swarm}, now_);
+    const IpAddress seen =
+        address_seen(session_at(side ^ 1).host, session_at(side).host, end.network);
+    ends_[side].peer = host_at(side ^ 1).process->self;
+    core_at(side).on_opened(side + 1, {ends_[side].peer, seen, content_of(end.session).swarm},
+                            now_);
     drain(ends_[side].session);
   }
 }
 
 Time World::arrival(EndIndex to, Duration delay) {
-  Time at = now_ + scenario_.latency + delay;
+  const Time leaves =
+      has_outage_ ? passable_from(session_at(to).host, session_at(to ^ 1).host) : now_;
+  Time at = leaves + scenario_.latency + delay;
   if (scenario_.queue > Duration::zero()) {
-    at += scenario_.queue * (links_.is_full(host_at(to ^ 1).up) + links_.is_full(host_at(to).down));
+    at += scenario_.queue * (links_.is_full(host_at(to ^ 1).on(ends_[to].network).up) +
+                             links_.is_full(host_at(to).on(ends_[to].network).down));
   }
   if (scenario_.loss > 0 && loss_random_.chance(scenario_.loss))
     at += std::max(kLateLatencies * scenario_.latency, kLeastLate);
@@ -145,10 +137,10 @@ void World::send(EndIndex from, peer::Message&& message) {
   std::size_t bytes = wire_bytes(message);
   if (std::exchange(end.last_sent, now_) != now_) {
     bytes += kPacketBytes;
-    transmit(receiver, sender, kPacketBytes);
+    if (!is_cut(from)) transmit(receiver, sender, kPacketBytes, end.network);
   }
-  events_.push(arrival(from ^ 1, transmit(sender, receiver, bytes)), EventKind::kMessage, from ^ 1,
-               in_flight_.put(std::move(message)));
+  events_.push(arrival(from ^ 1, transmit(sender, receiver, bytes, end.network)),
+               EventKind::kMessage, from ^ 1, in_flight_.put(std::move(message)));
 }
 
 // What is advertised is verified.

@@ -55,23 +55,32 @@ void World::start_flow(EndIndex index) {
   end.told = std::min(send.length - 1, kFirstBytes);
   if (end.told > 0)
     events_.push(arrival(index ^ 1), EventKind::kData, index ^ 1, send.chunk, end.told);
+  if (!is_cut(index)) resume_flow(index);
+}
+
+void World::resume_flow(EndIndex index) {
   if (links_.flows(index)) return schedule_end(index);
-  end.rate = 0;
+  const Network network = ends_[index].network;
   const Host& from = host_at(index);
   const Host& to = host_at(index ^ 1);
-  if (from.rack == to.rack) {
-    links_.start(index, std::array{from.up, to.down});
+  if (from.rack == to.rack || network == Network::kSecond) {
+    links_.start(index, std::array{from.on(network).up, to.on(network).down});
   } else {
-    links_.start(index, std::array{from.up, rack_up_[from.rack], rack_down_[to.rack], to.down});
+    links_.start(
+        index, std::array{from.first.up, rack_up_[from.rack], rack_down_[to.rack], to.first.down});
   }
+}
+
+void World::stop_flow(EndIndex index) {
+  if (links_.flows(index)) links_.stop(index);
+  ends_[index].rate = 0;
 }
 
 void World::next_send(EndIndex index) {
   End& end = ends_[index];
   end.queue.erase(end.queue.begin());
   if (!end.queue.empty()) return start_flow(index);
-  links_.stop(index);
-  end.rate = 0;
+  stop_flow(index);
 }
 
 void World::drop_queue(EndIndex index) {
@@ -79,8 +88,7 @@ void World::drop_queue(EndIndex index) {
   if (end.queue.empty()) return;
   advance(index);
   end.queue.clear();
-  links_.stop(index);
-  end.rate = 0;
+  stop_flow(index);
 }
 
 // What went out since it was last asked.

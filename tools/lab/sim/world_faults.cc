@@ -42,11 +42,15 @@ void World::plan_faults() {
     events_.push(Time{} + from_seconds(at), EventKind::kKill, peer);
     events_.push(Time{} + from_seconds(at) + scenario_.churn_back, EventKind::kRestart, peer);
   });
+  const auto plan = [&](const Moment& at, EventKind kind) {
+    events_.push(Time{} + from_seconds(scenario_.seconds_of(at)), kind);
+  };
+  if (scenario_.vanish > 0) plan(scenario_.vanish_at, EventKind::kVanish);
+  if (scenario_.partition) plan(scenario_.partition->from, EventKind::kPartitionBegins);
+  if (scenario_.seeders_leave) plan(*scenario_.seeders_leave, EventKind::kSeedersLeave);
   if (scenario_.has_tracker_down) {
-    events_.push(Time{} + from_seconds(scenario_.seconds_of(scenario_.tracker_from)),
-                 EventKind::kTrackerDown);
-    events_.push(Time{} + from_seconds(scenario_.seconds_of(scenario_.tracker_to)),
-                 EventKind::kTrackerUp);
+    plan(scenario_.tracker_from, EventKind::kTrackerDown);
+    plan(scenario_.tracker_to, EventKind::kTrackerUp);
   }
 }
 
@@ -59,12 +63,18 @@ void World::plan_events(Time from) {
 // As the lab does it: who is complete is left alone.
 void World::on_listed(const ListedEvent& event) {
   const auto fetcher = scenario_.fetcher_of(event);
-  if (!fetcher) return event.kill ? on_tracker_down() : on_tracker_up();
+  if (!fetcher) return event.kill ? stop_owner(0) : on_tracker_up();
   const Host& host = hosts_[*fetcher];
   const bool runs = host.process != nullptr;
   if (host.report.arrived == kNever || host.report.completed != kNever || runs != event.kill)
     return;
   runs ? kill(*fetcher) : restart(*fetcher);
+}
+
+void World::on_seeders_leave() {
+  for (HostIndex i = scenario_.peers; i < hosts_.size(); ++i) leave(i);
+  for (std::uint32_t owner = 0; owner < owners_.size(); ++owner)
+    if (owners_[owner].host) stop_owner(owner);
 }
 
 // The process is gone at once; its kernel closes the connections.

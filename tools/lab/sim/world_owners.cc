@@ -41,11 +41,11 @@ void World::on_tracker_up() {
       tracker::OwnerConfig{}, random_.fork(absl::StrCat("tracker ", tracker_lives_++)), now_);
 }
 
-void World::on_tracker_down() {
-  owners_[0].owner.reset();
+void World::stop_owner(std::uint32_t owner) {
+  owners_[owner].owner.reset();
   for (std::uint32_t i = 0; i < owner_connections_.size(); ++i) {
     OwnerConnection& connection = owner_connections_[i];
-    if (connection.owner != 0 || !std::exchange(connection.open, false)) continue;
+    if (connection.owner != owner || !std::exchange(connection.open, false)) continue;
     events_.push(now_ + scenario_.latency, EventKind::kOwnerGone, i + 1);
   }
 }
@@ -109,11 +109,13 @@ void World::send_owner(EventKind kind, std::uint32_t id, tracker::Message messag
   std::optional<HostIndex> from = sessions_[connection.session].host;
   std::optional<HostIndex> to = owners_[connection.owner].host;
   if (kind == EventKind::kFromOwner) std::swap(from, to);
+  if (auto* const announce = std::get_if<tracker::Announce>(&message); announce && scenario_.nat)
+    announce->local = hosts_[*from].endpoint;
   const Duration delay = transmit(from, to, kPacketBytes + wire_bytes(message));
   if (kind == EventKind::kFromOwner) transmit(to, from, kPacketBytes);
 
   Time& arrives = kind == EventKind::kToOwner ? connection.at_owner : connection.at_host;
-  arrives = std::max(arrives, now_ + scenario_.latency + delay);
+  arrives = std::max(arrives, passable_from(from, to) + scenario_.latency + delay);
   events_.push(arrives, kind, owner_in_flight_.put({id, std::move(message)}));
 }
 
@@ -140,7 +142,8 @@ void World::on_owner_up(SessionIndex index, std::uint32_t owner, std::uint32_t l
   const auto connection = static_cast<std::uint32_t>(owner_connections_.size());
   session.core->owner_connections[owner] = connection;
   const Host& host = hosts_[session.host];
-  owners_[owner].owner->on_connected(connection, host.process->self, host.endpoint.address, now_);
+  owners_[owner].owner->on_connected(connection, host.process->self,
+                                     address_seen(session.host, node.host, Network::kFirst), now_);
   drain_owner(owner);
   session.core->announcer->on_owner_connected(owner, now_);
   drain_announcer(index);
@@ -177,7 +180,10 @@ void World::on_owner_lost(std::uint32_t id) {
 void World::drop_owner_connection(std::uint32_t id) {
   OwnerConnection& connection = owner_connection(id);
   if (!connection.open) return;
-  events_.push(std::max(now_ + scenario_.latency, connection.at_owner), EventKind::kOwnerLost, id);
+  const Time leaves =
+      passable_from(sessions_[connection.session].host, owners_[connection.owner].host);
+  events_.push(std::max(leaves + scenario_.latency, connection.at_owner), EventKind::kOwnerLost,
+               id);
 }
 
 void World::on_to_owner(const OwnerInFlight& message) {

@@ -41,6 +41,8 @@ void World::launch(SessionIndex index) {
   Core& core = *session.core;
   if (scenario_.stall_timeout > Duration::zero())
     core.session.set_stall_timeout(scenario_.stall_timeout);
+  if (session.content < scenario_.background)
+    core.session.set_priority(peer::Priority::kBackground);
   if (scenario_.origin || session.verified.size() > 0) open_content(index);
   start_announcer(index);
   if (scenario_.direct && !session.report.seeds) core.session.add_seeders(seeder_endpoints(), now_);
@@ -123,12 +125,25 @@ void World::on_tick(SessionIndex index, std::uint32_t life) {
 
 void World::give_up(SessionIndex index) {
   const HostIndex host = sessions_[index].host;
-  if (gave_up_++ == 0)
+  if (!is_data_lost(index) && gave_up_++ == 0)
     first_to_give_up_ =
         absl::StrCat("at ", to_seconds(now_.time_since_epoch()), " s: ", describe_session(index));
   --unfinished_;
   hosts_[host].report.killed = false;  // so that it is not restarted
   leave(host);
+}
+
+// Whether the seeders have left, and a chunk that the session wants is on no honest host.
+bool World::is_data_lost(SessionIndex index) const {
+  if (!scenario_.seeders_leave) return false;
+  Bitfield lost = wanted_by(index);
+  if (lost.size() == 0) lost = Bitfield(content_of(index).layout.chunk_count(), true);
+  for (HostIndex host = 0; host < hosts_.size(); ++host) {
+    const Session& holder = sessions_[session_of(host, sessions_[index].content)];
+    if (holder.core && holder.verified.size() > 0 && !hosts_[host].report.liar)
+      lost -= holder.verified;
+  }
+  return !lost.none();
 }
 
 void World::act(SessionIndex index, peer::SessionAction& action) {
