@@ -18,7 +18,7 @@
 #include "content/pasted_link.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
-#include "engine/on_demand/served_chunks.h"
+#include "engine/url/on_demand/served_chunks.h"
 #include "net/inbox.h"
 #include "net/jobs.h"
 #include "net/log.h"

@@ -11,7 +11,7 @@
 
 #include "crypto/sha256.h"
 #include "engine/options_json.h"
-#include "engine/seed.h"
+#include "engine/seed/seed.h"
 
 namespace p2p::agent {
 

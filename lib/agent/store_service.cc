@@ -10,7 +10,7 @@
 #include "agent/service_status.h"
 #include "base/redact.h"
 #include "engine/cache/store_suspects.h"
-#include "engine/seeder.h"
+#include "engine/seed/seeder.h"
 #include "origin/environment.h"
 
 namespace p2p::agent {

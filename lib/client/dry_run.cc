@@ -1,7 +1,7 @@
 #include "client/dry_run.h"
 
 #include "client/call.h"
-#include "engine/sync/checksum_comparison.h"
+#include "engine/url/sync/checksum_comparison.h"
 #include "net/jobs.h"
 #include "net/log.h"
 

@@ -10,7 +10,7 @@
 #include "copy/location.h"
 #include "copy/round_tracker.h"
 #include "crypto/digest.h"
-#include "engine/kept_hashes.h"
+#include "engine/seed/kept_hashes.h"
 #include "net/log.h"
 #include "os/state_file.h"
 #include "os/temp_folder.h"

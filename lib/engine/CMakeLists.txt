@@ -22,70 +22,71 @@ add_library(p2p_engine STATIC
   consumer.cc
   consumers.cc
   contents.cc
-  download/blob_attempts.cc
-  download/blob_check.cc
-  download/chunk_prefetcher.cc
-  download/blob_fetch.cc
-  download/blob_supply.cc
   download/cache_destination.cc
   download/checkpointer.cc
   download/destination.cc
   download/download.cc
   download/link_supply.cc
-  download/object_check.cc
   download/old_search.cc
-  download/origin_reader.cc
   download/progress_meter.cc
   download/repeat_fill.cc
   download/search_state.cc
-  download/sibling_search.cc
   entry_editor.cc
   fetch_progress.cc
-  heard_tables.cc
   http_body.cc
   idle_list.cc
-  kept_hashes.cc
   local_engine.cc
   network.cc
   notes.cc
-  on_demand/mounted_listing.cc
-  on_demand/open_object.cc
-  on_demand/served_chunks.cc
   places.cc
   read_ahead.cc
   reader.cc
   recovery.cc
   report.cc
   request.cc
-  seed.cc
-  seed_plan.cc
-  seeded_chunks.cc
-  seeder.cc
+  seed/kept_hashes.cc
+  seed/local_seed.cc
+  seed/seed.cc
+  seed/seed_plan.cc
+  seed/seeded_chunks.cc
+  seed/seeder.cc
+  siblings/heard_tables.cc
+  siblings/sibling_search.cc
+  siblings/siblings.cc
+  siblings/swarm_tap.cc
+  siblings/table_maker.cc
+  siblings/topic.cc
   storage.cc
   stored_list.cc
   stream.cc
-  siblings.cc
   swarm_choice.cc
-  swarm_tap.cc
-  sync/access_check.cc
-  sync/check_notes.cc
-  sync/checksum_comparison.cc
-  sync/direct_reads.cc
-  sync/listed_objects.cc
-  sync/object_spool.cc
-  sync/saved_listing.cc
-  sync/stored_trees.cc
-  sync/sync_attempts.cc
-  sync/sync_ledger.cc
-  sync/sync_scope.cc
-  sync/target_comparison.cc
-  sync/url_blob.cc
-  sync/url_listing.cc
-  sync/url_lookup.cc
-  sync/url_resolver.cc
-  table_maker.cc
-  topic.cc
   transfer.cc
   transfer_queries.cc
+  url/download/blob_attempts.cc
+  url/download/blob_check.cc
+  url/download/blob_fetch.cc
+  url/download/blob_supply.cc
+  url/download/chunk_prefetcher.cc
+  url/download/object_check.cc
+  url/download/origin_reader.cc
+  url/on_demand/mounted_listing.cc
+  url/on_demand/open_object.cc
+  url/on_demand/served_chunks.cc
+  url/sync/access_check.cc
+  url/sync/check_notes.cc
+  url/sync/checksum_comparison.cc
+  url/sync/direct_reads.cc
+  url/sync/listed_objects.cc
+  url/sync/object_spool.cc
+  url/sync/saved_listing.cc
+  url/sync/stored_trees.cc
+  url/sync/sync_attempts.cc
+  url/sync/sync_ledger.cc
+  url/sync/sync_scope.cc
+  url/sync/target_comparison.cc
+  url/sync/url_blob.cc
+  url/sync/url_listing.cc
+  url/sync/url_lookup.cc
+  url/sync/url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_engine_core p2p_node PRIVATE nlohmann_json::nlohmann_json)

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "engine/sync/access_check.h"
+#include "engine/url/sync/access_check.h"
 #include "net/log.h"
 
 namespace p2p::engine {

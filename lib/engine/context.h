@@ -8,7 +8,7 @@
 #include <stop_token>
 
 #include "engine/report.h"
-#include "engine/seed.h"
+#include "engine/seed/seed.h"
 #include "net/loop.h"
 #include "origin/client.h"
 #include "storage/records/suspects.h"

@@ -20,7 +20,7 @@
 #include "content/manifest.h"
 #include "engine/fetch_progress.h"
 #include "engine/request.h"
-#include "engine/seed.h"
+#include "engine/seed/seed.h"
 
 namespace p2p::engine {
 

@@ -1,7 +1,7 @@
 #include "engine/request.h"
 
 #include "content/unmatched_patterns.h"
-#include "engine/sync/checksum_comparison.h"
+#include "engine/url/sync/weak_checksum.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "origin/web.h"
@@ -42,7 +42,7 @@ void track_objects(Request& request) {
   Placement& placement = request.target->placement;
   if (!origin::scheme_traits(url->url).lists_files && !(url->sha256 && placement.updates)) return;
   placement.url_copy = std::make_shared<UrlCopy>(request.target->output, placement, request.part,
-                                                 weak_checksum_of(*url));
+                                                 weak_checksum_of(url->url));
   url->compare = [placement, name = url->url](const ObjectList& objects,
                                               const std::stop_token& stop) {
     if (!placement.deletes)

@@ -22,12 +22,12 @@
 
 #include "engine/consumers.h"
 #include "engine/context.h"
-#include "engine/download/blob_attempts.h"
 #include "engine/download/download.h"
 #include "engine/places.h"
 #include "engine/recovery.h"
-#include "engine/seeded_chunks.h"
+#include "engine/seed/seeded_chunks.h"
 #include "engine/swarm_choice.h"
+#include "engine/url/download/blob_attempts.h"
 #include "net/inbox.h"
 #include "net/lifetime.h"
 

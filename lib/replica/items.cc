@@ -10,8 +10,8 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/notes.h"
-#include "engine/seeder.h"
-#include "engine/sync/url_blob.h"
+#include "engine/seed/seeder.h"
+#include "engine/url/sync/url_blob.h"
 #include "replica/imports.h"
 
 namespace p2p::replica {

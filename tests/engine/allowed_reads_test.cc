@@ -1,4 +1,4 @@
-#include "engine/sync/allowed_reads.h"
+#include "engine/url/sync/allowed_reads.h"
 
 #include <catch2/catch.hpp>
 

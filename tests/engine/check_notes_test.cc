@@ -1,4 +1,4 @@
-#include "engine/sync/check_notes.h"
+#include "engine/url/sync/check_notes.h"
 
 #include <catch2/catch.hpp>
 

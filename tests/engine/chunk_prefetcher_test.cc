@@ -1,4 +1,4 @@
-#include "engine/download/chunk_prefetcher.h"
+#include "engine/url/download/chunk_prefetcher.h"
 
 #include <algorithm>
 #include <array>

@@ -10,7 +10,7 @@
 #include "engine/contents.h"
 #include "engine/network.h"
 #include "engine/notes.h"
-#include "engine/sync/check_notes.h"
+#include "engine/url/sync/check_notes.h"
 #include "tests/content/memory_content.h"
 #include "tests/engine/hosts.h"
 #include "tests/node/honest_side.h"

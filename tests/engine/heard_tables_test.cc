@@ -1,4 +1,4 @@
-#include "engine/heard_tables.h"
+#include "engine/siblings/heard_tables.h"
 
 #include <catch2/catch.hpp>
 

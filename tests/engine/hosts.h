@@ -14,7 +14,7 @@
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/network.h"
-#include "engine/seeder.h"
+#include "engine/seed/seeder.h"
 #include "net/log.h"
 #include "storage/scan/scan.h"
 #include "tests/engine/reads.h"

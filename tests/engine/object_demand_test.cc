@@ -1,5 +1,5 @@
 // How much of an object an on-demand mount downloads.
-#include "engine/on_demand/object_demand.h"
+#include "engine/url/on_demand/object_demand.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,7 +1,7 @@
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
-#include "engine/sync/listed_objects.h"
+#include "engine/url/sync/listed_objects.h"
 
 using namespace p2p;
 using namespace p2p::engine;

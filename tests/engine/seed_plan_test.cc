@@ -1,4 +1,4 @@
-#include "engine/seed_plan.h"
+#include "engine/seed/seed_plan.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,4 +1,4 @@
-#include "engine/siblings.h"
+#include "engine/siblings/siblings.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,4 +1,4 @@
-#include "engine/sync/sync_attempts.h"
+#include "engine/url/sync/sync_attempts.h"
 
 #include <catch2/catch.hpp>
 

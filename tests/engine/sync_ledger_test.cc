@@ -1,4 +1,4 @@
-#include "engine/sync/sync_ledger.h"
+#include "engine/url/sync/sync_ledger.h"
 
 #include <catch2/catch.hpp>
 

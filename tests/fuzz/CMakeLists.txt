@@ -29,7 +29,7 @@ target_link_libraries(p2p_fuzz PRIVATE p2p_copy_core p2p_gossip p2p_http p2p_kub
 # The targets need only these sources of three libraries that take long to compile. Every build links them in this way,
 # so that CI notices a missing source.
 set(parts agent/caller_json.cc agent/fetch_json.cc agent/grant.cc agent/read_channel.cc agent/revocation_list.cc
-          agent/target_channel.cc engine/cache/limits.cc engine/sync/listed_objects.cc images/hub_path.cc
+          agent/target_channel.cc engine/cache/limits.cc engine/url/sync/listed_objects.cc images/hub_path.cc
           images/login_file.cc images/name.cc images/image_manifest.cc images/import/saved_image.cc
           images/import/spooled_tar.cc images/tag_page.cc)
 list(TRANSFORM parts PREPEND ${CMAKE_SOURCE_DIR}/lib/)

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "content/checked_record.h"
 #include "content/object_table.h"
-#include "engine/sync/listed_objects.h"
+#include "engine/url/sync/listed_objects.h"
 #include "origin/object_checksums.h"
 #include "storage/records/file_index.h"
 

@@ -5,7 +5,7 @@
 #include "agent/socket_path.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
-#include "engine/sync/checksum_comparison.h"
+#include "engine/url/sync/checksum_comparison.h"
 #include "net/log.h"
 #include "node/observer.h"
 #include "origin/caller.h"

@@ -8,7 +8,7 @@
 #include "engine/cache/cache.h"
 #include "engine/download/search_state.h"
 #include "engine/network.h"
-#include "engine/on_demand/object_demand.h"
+#include "engine/url/on_demand/object_demand.h"
 #include "net/log.h"
 
 namespace p2p::engine {

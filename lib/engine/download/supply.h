@@ -9,10 +9,10 @@
 // start_transfer(), with its steps of reuse in between. Its function reuse() lists those in order.
 #pragma once
 
-#include "engine/download/blob_fetch.h"
 #include "engine/download/checkpointer.h"
 #include "engine/download/destination.h"
 #include "engine/download/stall_detector.h"
+#include "engine/url/download/blob_fetch.h"
 
 namespace p2p::engine {
 

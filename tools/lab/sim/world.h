@@ -38,7 +38,6 @@
 #include "base/cache.h"
 #include "base/random.h"
 #include "content/bitfield.h"
-#include "engine/download/stall_detector.h"
 #include "peer/session.h"
 #include "tools/lab/sim/control_traffic.h"
 #include "tools/lab/sim/event_queue.h"
@@ -48,6 +47,10 @@
 #include "tools/lab/sim/slots.h"
 #include "tracker/announcer.h"
 #include "tracker/owner.h"
+
+namespace p2p::engine {
+class StallDetector;
+}
 
 namespace p2p::sim {
 
@@ -135,7 +138,6 @@ class World {
          std::uint32_t of_life, Time now)
         : life(of_life),
           session(host, index, std::move(config), random, now),
-          stalls(peer::kSilentSourceTimeout, now),
           started(now) {}
 
     std::uint32_t life;
@@ -147,7 +149,7 @@ class World {
     std::optional<EndIndex> origin;                // that sends to this host, while it reads
     std::vector<EndIndex> ends;                    // open ones
     std::vector<std::uint32_t> owner_connections;  // of the announcer, by owner; 0: none
-    engine::StallDetector stalls;
+    std::shared_ptr<engine::StallDetector> stalls;
     Time started;
   };
   struct alignas(kCacheLineBytes) Session {

@@ -1,6 +1,6 @@
 // A content that lies at an HTTP origin: peers read their shares from there, as
-// engine/download/blob_fetch.cc does. What stands for the seeder's host is the origin, which runs
-// nothing of ours.
+// engine/url/download/blob_fetch.cc does. What stands for the seeder's host is the origin, which
+// runs nothing of ours.
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "engine/download/stall_detector.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -39,6 +40,7 @@ void World::launch(SessionIndex index) {
       random_.fork(absl::StrCat("host ", index, " life ", host.lives)), host.lives, now_);
 
   Core& core = *session.core;
+  core.stalls = std::make_shared<engine::StallDetector>(peer::kSilentSourceTimeout, now_);
   if (scenario_.stall_timeout > Duration::zero())
     core.session.set_stall_timeout(scenario_.stall_timeout);
   if (session.content < scenario_.background)
@@ -115,10 +117,10 @@ void World::on_tick(SessionIndex index, std::uint32_t life) {
   if (scenario_.origin) read_origin(index);
 
   const auto phase = core.session.running() ? engine::Phase::kTransfer : engine::Phase::kManifest;
-  core.stalls.observe(engine::observe_session(core.session, phase, now_), now_);
+  core.stalls->observe(engine::observe_session(core.session, phase, now_), now_);
   // A fetch does not give up before it has tried its origin, which never fails here.
   const bool may_give_up = !scenario_.origin && !hosts_[session.host].report.liar;
-  if (may_give_up && core.stalls.verdict(scenario_.stall_timeout, core.started, false))
+  if (may_give_up && core.stalls->verdict(scenario_.stall_timeout, core.started, false))
     return give_up(index);
   events_.push(now_ + kTickInterval, EventKind::kTick, index, 0, life);
 }

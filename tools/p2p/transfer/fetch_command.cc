@@ -17,7 +17,8 @@
 #include "base/units.h"
 #include "engine/attempts/driver.h"
 #include "engine/stream.h"
-#include "engine/sync/checksum_comparison.h"
+#include "engine/url/sync/checksum_comparison.h"
+#include "engine/url/sync/weak_checksum.h"
 #include "net/inbox.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -302,7 +303,7 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   const bool may_download = url == nullptr || !origin::scheme_traits(url->url).lists_files ||
                             job.request.target->placement.rehashes;
   const bool goes_by_versions =
-      !may_download && engine::weak_checksum_of(*url) == WeakChecksum::kClientMd5;
+      !may_download && engine::weak_checksum_of(url->url) == WeakChecksum::kClientMd5;
   P2P_ASSIGN(const auto plan, plan_update(std::move(job), engine_starter(options), may_download));
   const std::string path = plan->target();
   for (const std::string& note : notes_of(*plan, max_deletes)) net::log_warn(note);

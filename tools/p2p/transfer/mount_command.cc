@@ -7,7 +7,7 @@
 #include "client/mount_cache.h"
 #include "client/store_client.h"
 #include "engine/attempts/driver.h"
-#include "engine/on_demand/served_chunks.h"
+#include "engine/url/on_demand/served_chunks.h"
 #include "mount/mount_point.h"
 #include "mount/tree.h"
 #include "mount/tree_mount.h"

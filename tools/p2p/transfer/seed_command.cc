@@ -14,7 +14,7 @@
 #include "content/pasted_link.h"
 #include "content/private_entries.h"
 #include "crypto/digest.h"
-#include "engine/kept_hashes.h"
+#include "engine/seed/kept_hashes.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "os/private_file.h"
