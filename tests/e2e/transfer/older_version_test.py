@@ -1,7 +1,9 @@
 """A sender encodes an update against the older version that the receiver has too."""
 
 import itertools
+import json
 import shutil
+import socket
 import unittest
 
 from tests.e2e.cp.cp_test import Copies
@@ -206,10 +208,15 @@ class Fleets(Updates, Cluster):
         expected, host = shutil.copytree(source, self.folder / "expected"), self.host()
         host.env["P2P_ADVERTISE"] = reserved_address()
         sender.relay.hold_at(256 * KIB)
-        fetch = host.start("fetch", sender.run("seed", source).first_line(), "-o", host.folder / "got", "-v", *self.key_flags)
+        link = sender.run("seed", source).first_line()
+        fetch = host.start("fetch", link, "-o", host.folder / "got", "-v", *self.key_flags)
         wait_until(sender.relay.is_holding, "the download has begun", fetch)
 
-        self.publish(source)
+        # This is the last step of `publish`. Its first would seed the path anew, which ends all connections.
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(str(sender.folder / "agent.sock"))
+            client.sendall(json.dumps({"op": "copy_in", "id": sender.run("list", "--json").json_lines()[0]["id"]}).encode() + b"\n")
+            self.assertEqual(json.loads(client.makefile().readline())["event"], "done")
         shutil.rmtree(source)
         sender.relay.release()
         self.assert_fetched(fetch, expected, host.folder / "got")
