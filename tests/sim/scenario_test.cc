@@ -13,6 +13,7 @@
 #include <string>
 
 #include "absl/strings/str_format.h"
+#include "tools/lab/sim/tuning_flags.h"
 #include "tools/lab/sim/world.h"
 
 using namespace p2p;
@@ -86,6 +87,18 @@ TEST_CASE("moments are times or shares of the bound") {
   CHECK_FALSE(parse_moment("3s")->is_share);
   CHECK(parse_moment("half").error().message ==
         "not a moment: 'half'; write it like 50% (of the fluid bound) or 3s");
+}
+
+TEST_CASE("a field of the tuning is set by its name, and named again in the flags") {
+  Scenario scenario;
+  for (const char* text : {"degree=12", "window_time=20ms", "rate_noise=1.5"})
+    REQUIRE(set_tuning(text, scenario.tuning));
+  CHECK(scenario.tuning.degree == 12);
+  CHECK(to_flags(scenario).ends_with(
+      " --set degree=12 --set window_time=20000us --set rate_noise=1.5"));
+
+  for (const char* text : {"", "degree", "degree=-1", "degree=1.5", "window_time=20", "speed=1"})
+    CHECK_FALSE(set_tuning(text, scenario.tuning));
 }
 
 TEST_CASE("arrivals are over a time or by lot") {

@@ -452,3 +452,95 @@ TEST_CASE("chunks that take seconds cost no more chunk times than quick ones") {
   };
   CHECK(ratio(1.25e6) < 1.25 * ratio(1.25e9));
 }
+
+// --- what real fleets have
+
+TEST_CASE("hosts that vanish silently delay the others, which complete") {
+  const Run plain = run(small());
+  const Run one = run(small([](Scenario& s) {
+    s.vanish = 0.25;
+    s.vanish_at = {0.25, true};
+  }));
+  CHECK(count(one, &HostReport::vanished) == 6);
+  CHECK(one.report.completed == 18);
+  CHECK(one.report.all.max > plain.report.all.max);
+}
+
+TEST_CASE("an island with enough neighbours finds the source again after a partition") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 60;
+    s.partition = {{0.2, true}, {120, false}};
+    s.stall_timeout = minutes(5);
+  }));
+  CHECK(one.report.completed == 60);
+  for (std::size_t i = 0; i < 60; ++i)
+    CHECK((one.hosts[i].completed > Time{} + seconds(120)) == (i % 2 == 1));
+}
+
+TEST_CASE("a partition that outlasts the stall timeout is an error") {
+  const std::string text = broken(small([](Scenario& s) {
+                                    s.partition = {{0.2, true}, {600, false}};
+                                  }),
+                                  minutes(20));
+  CHECK(text.starts_with("12 of 24 peers gave up"));
+}
+
+TEST_CASE("after the seeders have left, peers complete if they have all chunks together") {
+  const auto completed = [](double when) {
+    return run(small([&](Scenario& s) {
+             s.seed_up = 4 * s.up;
+             s.seeders_leave = Moment{when, true};
+           }))
+        .report.completed;
+  };
+  CHECK(completed(0.1) == 0);
+  CHECK(completed(0.8) == 24);
+}
+
+TEST_CASE("slow hosts with a head start come first") {
+  const Run one = run(small([](Scenario& s) {
+    s.slow = 0.25;
+    s.slow_rate = 1e5;
+    s.head_start = seconds(3);
+  }));
+  CHECK(one.report.completed == 24);
+  for (const HostReport& host : one.hosts)
+    if (!host.seeder) CHECK((host.arrived < Time{} + seconds(3)) == host.slow);
+}
+
+TEST_CASE("a seeder with two addresses keeps its connection, whether or not both are reachable") {
+  for (const double share : {0.0, 1.0}) {
+    CAPTURE(share);
+    const Run one = run(small([&](Scenario& s) {
+      s.peers = 1;
+      s.chunk_bytes = kMaxChunkBytes;
+      s.size_bytes = 3 * std::uint64_t{kMaxChunkBytes};
+      s.up = s.down = s.second_rate = 1e5;
+      s.second_share = share;
+    }));
+    CHECK(one.report.seeder_copies == Approx(1).epsilon(0.01));
+    CHECK(one.report.all.max < 1.05 * 3 * kMaxChunkBytes / 1e5);
+  }
+}
+
+TEST_CASE("the hosts behind one NAT share what crosses its link") {
+  const Run one = run(small([](Scenario& s) {
+    s.racks = 3;
+    s.rack_rate = 5e5;
+    s.nat = true;
+    s.zones = false;
+  }));
+  CHECK(one.report.completed == 24);
+  CHECK(one.report.bound_fluid_s == Approx(60 * kMinChunkBytes / 5e5));
+  CHECK(one.report.cross_rack_copies < 2);  // each site has 8 peers
+}
+
+TEST_CASE("a content at background priority ends after an equal one") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 8;
+    s.contents = 2;
+    s.size_bytes = 400 * kMinChunkBytes;
+    s.background = 1;
+  }));
+  CHECK(one.report.contents[1].fetches.p50 < 0.75 * one.report.contents[0].fetches.p50);
+}
