@@ -23,9 +23,9 @@
 #include "base/random.h"
 #include "base/time.h"
 #include "crypto/keys.h"
-#include "crypto/rendezvous.h"
 #include "gossip/member_table.h"
 #include "gossip/messages.h"
+#include "gossip/ranking.h"
 #include "gossip/strangers.h"
 #include "gossip/update_queue.h"
 
@@ -77,8 +77,6 @@ inline constexpr std::size_t kAskedForAbsent = 3;
 inline constexpr std::size_t kAbsentCandidates = 6;  // while some of them do not answer
 inline constexpr Duration kAbsentTimeout = std::chrono::milliseconds(300);
 inline constexpr std::size_t kAbsentTries = 3;
-// Swarms whose best members are remembered; more than a node hosts.
-inline constexpr std::size_t kMaxRankings = 2000;
 // One who leaves says so for as long.
 inline constexpr Duration kLeaving = std::chrono::milliseconds(300);
 
@@ -138,7 +136,12 @@ class Membership {
   // this member itself. The others are pinged; table().version() rises when one answers, or when it
   // is clear that it does not, and another takes its place. Where some do not answer in time, which
   // somebody may have invented, it is the best `count` of those that have answered.
-  std::vector<ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count, Time now);
+  std::vector<ClaimPtr> owners_of(Ranking& ranking, Time now);
+  // The same for a single question, which costs a hash for each member.
+  std::vector<ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count, Time now) {
+    Ranking ranking(swarm, count);
+    return owners_of(ranking, now);
+  }
   // Are some pinged for owners_of()?
   bool asks_owners() const { return !candidates_.empty(); }
   // An observer: asks the members that run longest who is suspected, died or left. Answered by
@@ -227,14 +230,6 @@ class Membership {
     MemberKey key;
     int tries = 0;
     Time until;
-  };
-  // Of a swarm: the best of those that may own it.
-  struct Ranking {
-    Rendezvous scores;
-    std::size_t count = 0;      // so many were asked for
-    std::uint64_t changes = 0;  // table_.changes() by then
-    std::uint64_t least = 0;    // whoever scores less does not matter to it
-    std::vector<ClaimPtr> best = {};
   };
   struct AbsentQuery {
     std::vector<MemberKey> members;  // to ask, one after the other
@@ -339,7 +334,7 @@ class Membership {
   void on(const Sender& sender, const Records& records);
 
   // membership_owners.cc
-  std::vector<ClaimPtr> best_of(const SwarmId& swarm, std::size_t count, bool proven);
+  std::vector<ClaimPtr> best_of(Ranking& ranking, bool proven) const;
   bool is_in_doubt() const;
   void ask_around();
   void ping_named(const std::vector<News>& named);
@@ -371,8 +366,7 @@ class Membership {
   Strangers strangers_;
   std::deque<MemberKey> contacts_;     // who answered last is the last
   std::vector<Candidate> candidates_;  // of owners_of()
-  absl::flat_hash_map<SwarmId, Ranking> rankings_, proven_rankings_;
-  Time doubted_at_ = Time::min();  // one of candidates_ did not answer in time
+  Time doubted_at_ = Time::min();      // one of candidates_ did not answer in time
 
   std::uint32_t penalty_ = 0;
   std::optional<Probe> probe_;

@@ -18,29 +18,29 @@ constexpr std::size_t kAskedAround = 8;
 
 // All members are looked at only where one has changed that is, or would be, among the best: of
 // many swarms a change touches few.
-std::vector<ClaimPtr> Membership::best_of(const SwarmId& swarm, std::size_t count, bool proven) {
-  auto& rankings = proven ? proven_rankings_ : rankings_;
-  if (rankings.size() >= kMaxRankings && !rankings.contains(swarm)) rankings.clear();
-  Ranking& ranking = rankings.try_emplace(swarm, Ranking{Rendezvous(swarm)}).first->second;
+std::vector<ClaimPtr> Membership::best_of(Ranking& ranking, bool proven) const {
+  Ranking::Best& best = proven ? ranking.of_proven_ : ranking.of_all_;
+  const MemberKey self{config_.id, config_.epoch};
   const auto matters = [&](const PeerId& id) {
-    return ranking.scores.score(id.view()) >= ranking.least;
+    return ranking.scores_.score(id.view()) >= best.least;
   };
-  if (ranking.count != count || table_.any_changed_since(ranking.changes, matters)) {
-    ranking.best = gossip::owners_of(table_, swarm, count, [&](const Member& member) {
-      if (member.proven || member.claim->id == config_.id) return true;
-      return !proven && !member.silent && !is_hopeless(member);
-    });
-    const bool is_full = !ranking.best.empty() && ranking.best.size() == count;
-    ranking.least = is_full ? ranking.scores.score(ranking.best.back()->id.view()) : 0;
-    ranking.count = count;
+  if (best.ranked_by != self || table_.any_changed_since(best.changes, matters)) {
+    best.members =
+        gossip::owners_of(table_, ranking.swarm_, ranking.count_, [&](const Member& member) {
+          if (member.proven || member.claim->id == config_.id) return true;
+          return !proven && !member.silent && !is_hopeless(member);
+        });
+    const bool is_full = !best.members.empty() && best.members.size() == ranking.count_;
+    best.least = is_full ? ranking.scores_.score(best.members.back()->id.view()) : 0;
+    best.ranked_by = self;
   }
-  ranking.changes = table_.changes();
-  return ranking.best;
+  best.changes = table_.changes();
+  return best.members;
 }
 
-std::vector<ClaimPtr> Membership::owners_of(const SwarmId& swarm, std::size_t count, Time now) {
+std::vector<ClaimPtr> Membership::owners_of(Ranking& ranking, Time now) {
   advance(now);
-  std::vector<ClaimPtr> owners = best_of(swarm, count, /*proven=*/false);
+  std::vector<ClaimPtr> owners = best_of(ranking, /*proven=*/false);
   const std::size_t asked = std::erase_if(owners, [&](const ClaimPtr& owner) {
     if (owner->id == config_.id) return false;
     Member& member = *table_.find(owner->id);
@@ -48,7 +48,7 @@ std::vector<ClaimPtr> Membership::owners_of(const SwarmId& swarm, std::size_t co
     if (!member.proven) ask_candidate(member.key(), owner->endpoint);
     return !member.proven;
   });
-  return asked > 0 && is_in_doubt() ? best_of(swarm, count, /*proven=*/true) : owners;
+  return asked > 0 && is_in_doubt() ? best_of(ranking, /*proven=*/true) : owners;
 }
 
 void Membership::ask_candidate(const MemberKey& key, const Endpoint& where) {

@@ -131,15 +131,14 @@ void GossipService::ask_absent() {
   drain();
 }
 
-std::vector<gossip::ClaimPtr> GossipService::owners_of(const SwarmId& swarm, std::size_t count) {
-  std::vector<gossip::ClaimPtr> owners = all_owners_of(swarm, count);
+std::vector<gossip::ClaimPtr> GossipService::owners_of(gossip::Ranking& ranking) {
+  std::vector<gossip::ClaimPtr> owners = all_owners_of(ranking);
   std::erase_if(owners, [&](const gossip::ClaimPtr& owner) { return owner->id == self_; });
   return owners;
 }
 
-std::vector<gossip::ClaimPtr> GossipService::all_owners_of(const SwarmId& swarm,
-                                                           std::size_t count) {
-  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(swarm, count, net::Loop::now());
+std::vector<gossip::ClaimPtr> GossipService::all_owners_of(gossip::Ranking& ranking) {
+  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(ranking, net::Loop::now());
   drain();
   return owners;
 }

@@ -75,9 +75,9 @@ class GossipService {
   void ask_absent();
   // gossip::Membership::owners_of() without this one; on_change comes when others take their
   // places.
-  std::vector<gossip::ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count);
+  std::vector<gossip::ClaimPtr> owners_of(gossip::Ranking& ranking);
   // The same with this member, if it is among them.
-  std::vector<gossip::ClaimPtr> all_owners_of(const SwarmId& swarm, std::size_t count);
+  std::vector<gossip::ClaimPtr> all_owners_of(gossip::Ranking& ranking);
   bool is_alone() const;                                     // knows of no other live member
   const net::ServiceTable& joins() const { return joins_; }  // of GossipConfig::join
   // Tells the others; the loop must run until left().

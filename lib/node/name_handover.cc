@@ -56,7 +56,8 @@ void NameHandover::hand_over(const SwarmId& id, Name& name) {
   name.is_due = false;
   const auto before = std::exchange(name.owners, {});
   std::vector<OwnerAddress> waiting;
-  for (const gossip::ClaimPtr& owner : gossip_.owners_of(id, gossip::kOwners)) {
+  if (!name.ranking) name.ranking.emplace(id, gossip::kOwners);
+  for (const gossip::ClaimPtr& owner : gossip_.owners_of(*name.ranking)) {
     const HostPort where{owner->endpoint.address.to_string(), owner->service_port};
     Recipient& recipient = name.owners[where] = {{owner->id, owner->epoch}};
     if (const auto known = before.find(where);

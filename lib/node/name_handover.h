@@ -39,6 +39,7 @@ class NameHandover {
 
     std::size_t record_hash = 0;
     bool is_due = true;
+    std::optional<gossip::Ranking> ranking;
     std::map<HostPort, Recipient> owners;
     std::unique_ptr<AnnounceClient> client;  // null once all owners have responded
   };

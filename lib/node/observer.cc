@@ -104,9 +104,10 @@ Status Observer::learn_absent() {
 }
 
 Result<std::vector<gossip::ClaimPtr>> Observer::owners_of(const SwarmId& swarm) {
+  gossip::Ranking ranking(swarm, gossip::kOwners);
   std::vector<gossip::ClaimPtr> owners;
   P2P_TRY(loop_.run_until(net::Loop::now() + patience_, [&] {
-    owners = gossip_.owners_of(swarm, gossip::kOwners);
+    owners = gossip_.owners_of(ranking);
     return !gossip_.membership().asks_owners();
   }));
   return gossip::owners_to_ask(table(), std::move(owners));

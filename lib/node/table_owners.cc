@@ -8,7 +8,10 @@ namespace p2p::node {
 
 TableOwners::TableOwners(GossipService& gossip, const SwarmId& swarm, AnnounceClient& announcer,
                          std::optional<std::uint64_t> order_seed)
-    : gossip_(gossip), swarm_(swarm), announcer_(announcer), order_seed_(order_seed) {
+    : gossip_(gossip),
+      ranking_(swarm, 2 * gossip::kOwners),
+      announcer_(announcer),
+      order_seed_(order_seed) {
   announcer_.set_on_lost([this](const HostPort& where) { doubt(where); });
 }
 
@@ -18,7 +21,7 @@ void TableOwners::rank(const Secret& psk) {
   std::vector<OwnerAddress> ranked;
   members_.clear();
   // Only those that have answered: anybody could have made up the others.
-  for (const gossip::ClaimPtr& owner : gossip_.owners_of(swarm_, 2 * gossip::kOwners)) {
+  for (const gossip::ClaimPtr& owner : gossip_.owners_of(ranking_)) {
     ranked.push_back({{owner->endpoint.address.to_string(), owner->service_port}, psk});
     members_.emplace(ranked.back().where, owner->id);
   }

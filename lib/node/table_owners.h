@@ -24,7 +24,7 @@ class TableOwners {
   void doubt(const HostPort& where);
 
   GossipService& gossip_;
-  SwarmId swarm_;
+  gossip::Ranking ranking_;
   AnnounceClient& announcer_;
   std::optional<std::uint64_t> order_seed_;
   std::map<HostPort, PeerId> members_;

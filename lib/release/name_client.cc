@@ -102,7 +102,8 @@ void NameClient::discover_owners() {
   }
   const bool is_stable = members_ > 0 && now - table_grew_at_ > kTableStable;
   if (!membership.in_step() && !is_stable) return;
-  auto candidates = gossip_->owners_of(swarm_, gossip::kOwners);
+  if (!ranking_) ranking_.emplace(swarm_, gossip::kOwners);
+  auto candidates = gossip_->owners_of(*ranking_);
   // A candidate is no owner until it has answered a ping, and the first pings were just sent.
   first_pinged_at_ = std::min(first_pinged_at_, now);
   if (membership.asks_owners() && !(is_stable && now - first_pinged_at_ > kOwnerTimeout)) return;

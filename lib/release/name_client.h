@@ -71,6 +71,7 @@ class NameClient : public NameSession {
   node::OwnerConnections connections_;
   std::deque<node::AnnounceClient> clients_;  // stable addresses
   std::optional<node::GossipService> gossip_;
+  std::optional<gossip::Ranking> ranking_;
   std::string gossip_failure_;
   // For a session that follows.
   node::AnnounceClient* table_client_ = nullptr;

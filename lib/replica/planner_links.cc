@@ -83,8 +83,9 @@ std::vector<HostPort> PlannerLinks::member_planners() {
   std::map<HostPort, Time> refusing;
   std::size_t willing = 0;
   const std::size_t wanted = members_ == Members::kAll ? kMaxLinkedMembers : gossip::kOwners;
-  for (const gossip::ClaimPtr& member :
-       gossip->all_owners_of(swarm, 2 * (wanted + refusing_members_.size()))) {
+  const std::size_t count = 2 * (wanted + refusing_members_.size());
+  if (!ranking_ || ranking_->count() != count) ranking_.emplace(swarm, count);
+  for (const gossip::ClaimPtr& member : gossip->all_owners_of(*ranking_)) {
     if (willing == wanted) break;
     Endpoint endpoint{member->endpoint.address, member->service_port};
     // This host may be unable to reach the address that it advertises.

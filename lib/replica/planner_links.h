@@ -71,6 +71,7 @@ class PlannerLinks {
   std::optional<Secret> key_;
   std::map<HostPort, Link> links_;
   std::map<HostPort, Time> refusing_members_;  // with the time of the next attempt
+  std::optional<gossip::Ranking> ranking_;
   SessionId next_session_ = 1;
   Time next_tick_;
   net::Timer timer_;

@@ -136,6 +136,8 @@ TEST_CASE("whoever comes, goes or changes, a member names the same owners as one
   one.know(20, random);
   std::vector<SwarmId> swarms;
   for (int i = 0; i < 20; ++i) swarms.push_back(random_swarm(random));
+  std::vector<Ranking> rankings;
+  for (const SwarmId& swarm : swarms) rankings.emplace_back(swarm, kOwners);
   for (int round = 0; round < 500; ++round) {
     // Several at one time, now and then more than are remembered one by one.
     const std::size_t events = random.chance(0.02) ? 2 * kMaxListedChanges : random.below(4);
@@ -151,12 +153,12 @@ TEST_CASE("whoever comes, goes or changes, a member names the same owners as one
                Gossip{{{claim, static_cast<MemberStatus>(random.below(kMemberStatuses)), 1}}});
     }
     one.call([&](Membership& core, Time now) {
-      for (const SwarmId& swarm : swarms) core.owners_of(swarm, kOwners, now);
+      for (Ranking& ranking : rankings) core.owners_of(ranking, now);
     });
     // Those that it had to ask have answered.
     one.call([&](Membership& core, Time now) {
-      for (const SwarmId& swarm : swarms)
-        REQUIRE(ids(core.owners_of(swarm, kOwners, now)) == ids(owners_of(core.table(), swarm)));
+      for (std::size_t i = 0; i < swarms.size(); ++i)
+        REQUIRE(ids(core.owners_of(rankings[i], now)) == ids(owners_of(core.table(), swarms[i])));
     });
   }
 }
@@ -164,13 +166,13 @@ TEST_CASE("whoever comes, goes or changes, a member names the same owners as one
 TEST_CASE("a change costs a look at who changed for each swarm, not at all members") {
   Random random(kSeed);
   OneMember one;
-  one.know(1000, random);
-  std::vector<SwarmId> swarms;
-  for (int i = 0; i < 300; ++i) swarms.push_back(random_swarm(random));
+  one.know(400, random);
+  std::vector<Ranking> rankings;
+  for (int i = 0; i < 2500; ++i) rankings.emplace_back(random_swarm(random), kOwners);
   const auto cost = [&] {
     const std::clock_t start = std::clock();  // of this process alone
     one.call([&](Membership& core, Time now) {
-      for (const SwarmId& swarm : swarms) core.owners_of(swarm, kOwners, now);
+      for (Ranking& ranking : rankings) core.owners_of(ranking, now);
     });
     return std::clock() - start;
   };

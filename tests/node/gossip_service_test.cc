@@ -172,7 +172,8 @@ TEST_CASE("however fast those answer that are asked, changes are told a few time
   Service one(loop, key, others.front().where(), {}, [&] {
     told.push_back(net::Loop::now());
     const Digest swarm = chunk_digest(bytes_of(std::to_string(told.size())));
-    looks->service().owners_of(*SwarmId::from_bytes(swarm.view()), 3);
+    gossip::Ranking ranking(*SwarmId::from_bytes(swarm.view()), 3);
+    looks->service().owners_of(ranking);
   });
   looks = &one;
   const Time end = net::Loop::now() + 2s;

@@ -148,7 +148,9 @@ void ClusterWorld::change_service_port(NodeNumber number) {
 
 std::vector<gossip::ClaimPtr> ClusterWorld::owners_of(NodeNumber number, const SwarmId& swarm,
                                                       std::size_t count) {
-  auto owners = nodes_[number]->core->owners_of(swarm, count, now_);
+  Node& node = *nodes_[number];
+  auto& ranking = node.rankings.try_emplace({swarm, count}, swarm, count).first->second;
+  auto owners = node.core->owners_of(ranking, now_);
   drain(number);
   return owners;
 }

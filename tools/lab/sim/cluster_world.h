@@ -110,6 +110,7 @@ class ClusterWorld {
     std::optional<Endpoint> source;  // when it sends from elsewhere
     std::uint64_t epoch = 0;
     std::unique_ptr<gossip::Membership> core;
+    std::map<std::pair<SwarmId, std::size_t>, gossip::Ranking> rankings;
     bool crashed = false;
     int group = 0;
     Time wake = kNever;  // the earliest that stands in the queue
