@@ -42,7 +42,7 @@ void World::start_host(HostIndex index) {
   for (std::uint8_t& byte : id.bytes) byte = static_cast<std::uint8_t>(random.next());
   host.process = std::make_unique<peer::HostState>(id, scenario_.tuning);
   // A process that starts again listens on another port.
-  host.endpoint.port = static_cast<std::uint16_t>(kFirstPort + host.lives % 10'000);
+  host.endpoint.port = static_cast<std::uint16_t>(kFirstPort + (host.lives - 1) % 10'000);
   for (ContentIndex content = 0; content < contents_.size(); ++content) {
     const SessionReport& report = session_report(index, content);
     if (report.seeds || report.started != kNever) launch(session_of(index, content));
