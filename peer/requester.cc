@@ -258,9 +258,6 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   if (wants_order && neighbours.fetchers() == 0 && ledger_.anys() == 0 &&
       neighbour.unanswered_anys == 0)
     return ledger_.taken().next_clear(0);
-  // Many seeders would choose what another sends already, and there is no rare chunk to spread.
-  const bool has_many_seeders =
-      neighbours.seeders() > tuning_.few_givers && neighbours.seeders() > neighbours.fetchers();
   // Once the fetchers have the rest, a seeder would choose what we have requested from them.
   const bool is_spread =
       neighbours.fetchers() > 0 && neighbours.availability().level(0).size() <= ledger_.anys();
@@ -268,15 +265,7 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   // are on the wire before a Cancel arrives.
   const bool are_in_step = ledger_.has_collided() && neighbours.seeders() > 1 &&
                            neighbours.seeders() > neighbours.fetchers();
-  // The hosts of a site would name the same chunks, and each fetch them over its link.
-  const bool is_nearly_done =
-      !has_local_ && open_count() - ledger_.anys() <= tuning_.few_windows * window();
-  const bool prefers_names = has_many_seeders || is_nearly_done;
-
-  const bool would_duplicate = is_spread || are_in_step;
-  if (!neighbour.any_refused && !would_duplicate &&
-      (!prefers_names || neighbour.unanswered_anys > 0))
-    return kAnyChunk;
+  if (!neighbour.any_refused && !is_spread && !are_in_step) return kAnyChunk;
   if (neighbour.unanswered_anys > 0) return std::nullopt;
   return picker_.pick(neighbours.availability());
 }

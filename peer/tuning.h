@@ -24,8 +24,8 @@ struct Tuning {
   std::size_t far_degree = 3;
   std::size_t max_dialing = 8;
   std::size_t max_addresses = 2000;
-  // It looks for more if fewer want the whole content, or fewer are of use. (40 simulated hosts, 12
-  // of which want a twentieth: the others end after 25.2 s, else 29.5 s.)
+  // It looks for more if fewer want the whole content, or fewer are of use. Where most hosts want a
+  // part, the others then end a tenth sooner.
   std::size_t few_whole = 5, few_useful = 7;
   // Behind other contents a swarm gets little from any neighbour. It looks for new ones only this
   // long in each kBudgetWait.
@@ -52,13 +52,11 @@ struct Tuning {
 
   // --- which chunk is requested
 
-  // With this many windows of chunks left, requests name their chunks: two seeders would choose the
-  // same ones.
+  // Requests outside the window stop with this many windows of chunks left at the source.
   std::uint32_t few_windows = 2;
-  // Up to this many seeders may choose the chunks that they send.
-  std::uint32_t few_givers = 3;
   std::uint32_t read_ahead_windows = 2;
-  // One in this many requests of the window may wait at a neighbour that reads from an origin.
+  // One in this many requests of the window may wait at a neighbour that reads from an origin,
+  // which may stall.
   std::uint32_t filling_share = 4;
   // Rarest first leaves early gaps open until the end, and a hash or a reader stops at the first.
   // So one in this many requests fills that gap. With all of them, large swarms take up to a sixth
@@ -102,13 +100,6 @@ struct Tuning {
   Duration min_slot_timeout = Seconds(2), max_slot_timeout = Seconds(60);
   // The mean moves by this part with each send.
   int send_mean_parts = 8;
-  // A rare chunk is sent first, since its receiver passes it on. Counts within the step are alike.
-  // (Chunk times beyond the bound, simulated without and with it: 3,000 peers and 512 chunks 106,
-  // 96; 1,000 peers and 239 chunks 83, 78; 100 peers no difference.)
-  std::uint32_t rarity_step = 4;
-  // A neighbour that is more chunks than this behind the mean goes even before that, or the last
-  // hosts of a swarm would fall further behind.
-  std::uint32_t behind_chunks = 2;
   // One send in this many ignores priorities, so that no neighbour starves.
   std::uint64_t sends_per_fair_send = 4;
 

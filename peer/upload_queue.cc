@@ -9,8 +9,6 @@
 namespace p2p::peer {
 namespace {
 
-constexpr std::uint32_t kMostCommon = 0xffffffff;
-
 auto find_send(UploadClient& client, ChunkIndex chunk) {
   return std::ranges::find(client.sends, chunk, &UploadClient::Send::chunk);
 }
@@ -170,48 +168,19 @@ std::uint32_t UploadQueue::open_slots() const {
                             most, slots_.first + whole_sends_ / tuning_.sends_per_slot));
 }
 
-UploadQueue::Waiting UploadQueue::next_request(const Availability* availability) const {
-  std::uint64_t held = 0;
-  std::size_t count = 0;
-  for (const UploadClient* client : waiting_) {
-    if (client->blocked) continue;
-    held += client->has();
-    ++count;
-  }
-  if (count == 0) return {};
-  const std::uint64_t mean = held / count;
-  const auto rarity = [&](ChunkIndex chunk) {
-    // Only who is complete is to be asked for any chunk: nobody gains by asking others for it.
-    return chunk == kAnyChunk ? kMostCommon : availability->count(chunk) / tuning_.rarity_step;
-  };
+UploadClient* UploadQueue::next_client() const {
+  const bool is_fair = turns_ % tuning_.sends_per_fair_send == 0;
   // Two chunks to one neighbour share its connection: they fill no more of our uplink than one.
-  using Rank = std::tuple<std::size_t, Priority, bool, std::uint32_t, std::uint32_t, std::uint64_t>;
-  Waiting best;
-  Rank best_rank;
-  for (UploadClient* client : waiting_) {
-    const std::size_t first = first_place(*client);
-    if (client->blocked || client->held_back || first == client->queue.size()) continue;
-    Waiting own{client, first};
-    std::uint32_t rarest = 0;
-    if (availability != nullptr) {
-      rarest = rarity(client->queue[first]);
-      for (std::size_t place = first + 1; place < client->queue.size(); ++place) {
-        if (client->dry && client->queue[place] == kAnyChunk) continue;
-        const std::uint32_t its = rarity(client->queue[place]);
-        if (its >= rarest) continue;
-        rarest = its;
-        own.place = place;
-      }
-    }
-    const bool is_behind = client->has() + tuning_.behind_chunks < mean;
-    const Priority priority =
-        turns_ % tuning_.sends_per_fair_send == 0 ? Priority::kNormal : client->priority;
-    const Rank rank{client->sends.size(),   priority,      !is_behind,
-                    is_behind ? 0 : rarest, client->has(), client->turn};
-    if (best.client != nullptr && rank >= best_rank) continue;
-    best = own;
-    best_rank = rank;
-  }
+  const auto rank = [&](const UploadClient& client) {
+    return std::tuple(client.sends.size(), is_fair ? Priority::kNormal : client.priority,
+                      client.has(), client.turn);
+  };
+
+  UploadClient* best = nullptr;
+  for (UploadClient* client : waiting_)
+    if (can_be_served(client) && !client->held_back &&
+        (best == nullptr || rank(*client) < rank(*best)))
+      best = client;
   return best;
 }
 
@@ -221,12 +190,12 @@ void UploadQueue::leave_waiting(UploadClient& client) {
   waiting_.erase(found);
 }
 
-std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availability* availability,
-                                                     const Admit& admit) {
+std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Admit& admit) {
   if (waiting_.empty() || slots_used_.size() >= open_slots()) return std::nullopt;
   for (;;) {
-    const auto [client, place] = next_request(availability);
+    UploadClient* const client = next_client();
     if (client == nullptr) return std::nullopt;
+    const std::size_t place = first_place(*client);
     Start start{client, client->queue[place]};
     if (start.chunk == kAnyChunk && filling_ && !unsent_.has_any_not_in(client->settled)) {
       client->dry = true;

@@ -1,11 +1,10 @@
 // UploadQueue: who gets the next upload slot, and with which chunk. It holds the requests that
 // wait and the sends that are under way.
 //
-// Neighbours with the fewest sends come first. Ties go to the best Priority, to a neighbour that is
-// behind (so a newcomer can soon give something itself, and all end together), to the rarest chunk,
-// to the neighbour with the fewest chunks, and to the one served least recently. A send that takes
-// far longer than sends usually do gives its slot up, and its neighbour gets no other until it
-// ends: who does not read holds nobody else up.
+// Neighbours with the fewest sends come first. Ties go to the best Priority, to the neighbour with
+// the fewest chunks (so a newcomer can soon give something itself, and all end together), and to
+// the one served least recently. A send that takes far longer than sends usually do gives its slot
+// up, and its neighbour gets no other until it ends: who does not read holds nobody else up.
 //
 // It begins with few slots, and opens one more for each few chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
@@ -20,7 +19,6 @@
 #include "base/random.h"
 #include "base/time.h"
 #include "content/bitfield.h"
-#include "peer/availability.h"
 #include "peer/giveaway.h"
 #include "peer/messages.h"
 #include "peer/tuning.h"
@@ -131,12 +129,10 @@ class UploadQueue {
 
   // Opens slots as if at least this many chunks had been sent.
   void warm_up(std::uint64_t sends) { whole_sends_ = std::max(whole_sends_, sends); }
-  // The next send, while a slot is free and somebody waits. `availability`: how many of the
-  // neighbours have each chunk; without it all chunks are alike. A client that `admit` refuses is
+  // The next send, while a slot is free and somebody waits. A client that `admit` refuses is
   // skipped until its `held_back` is cleared.
   using Admit = std::function<bool(UploadClient&)>;
-  std::optional<Start> start(Time now, const Availability* availability = nullptr,
-                             const Admit& admit = nullptr);
+  std::optional<Start> start(Time now, const Admit& admit = nullptr);
   // Ends a send; `whole`: all of it went out. Nothing when there was no such send.
   std::optional<UploadClient::Send> finish(UploadClient& client, ChunkIndex chunk, bool whole,
                                            Time now);
@@ -163,11 +159,7 @@ class UploadQueue {
     bool is_first_copy;
   };
   std::uint32_t open_slots() const;
-  struct Waiting {
-    UploadClient* client = nullptr;
-    std::size_t place = 0;  // of the request in its queue
-  };
-  Waiting next_request(const Availability* availability) const;
+  UploadClient* next_client() const;
   void wake_dry();
   void take_back(const UploadClient::Send& send);
   void begin_send(UploadClient& client, ChunkIndex chunk, Time now);

@@ -166,12 +166,8 @@ void Uploader::update(Time now) {
 }
 
 bool Uploader::start_next(Time now) {
-  // A source is asked for any chunk, or for the last ones, so rarity says nothing there.
-  const Availability* const availability =
-      is_source() ? nullptr : &state_.neighbours.availability();
-  const auto start = queue_.start(now, availability, [&](UploadClient& client) {
-    return claim_.acquire(Neighbour::of(client).peer, now);
-  });
+  const auto start = queue_.start(
+      now, [&](UploadClient& client) { return claim_.acquire(Neighbour::of(client).peer, now); });
   if (!start) return false;
   Neighbour& neighbour = Neighbour::of(*start->client);
   if (start->chunk == kAnyChunk) {

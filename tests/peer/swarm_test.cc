@@ -67,7 +67,7 @@ TEST_CASE("no more chunks are outstanding than the window holds") {
   CHECK(probe.said<Request>(1).size() + probe.said<Request>(2).size() == 4);
 }
 
-TEST_CASE("a complete neighbour is asked for any chunk, and by name when few are left") {
+TEST_CASE("a complete neighbour is asked for any chunk, once for each that is missing") {
   Probe probe = fetcher();
   probe.join(1, everything());
   for (const Request& request : probe.said<Request>(1)) CHECK(request.chunk == kAnyChunk);
@@ -85,9 +85,7 @@ TEST_CASE("a complete neighbour is asked for any chunk, and by name when few are
   for (ChunkIndex chunk : {3, 30, 60}) most.reset(chunk);
   Probe late(kCount, most);
   late.join(1, everything());
-  std::set<ChunkIndex> asked;
-  for (const Request& request : late.said<Request>(1)) asked.insert(request.chunk);
-  CHECK(asked == std::set<ChunkIndex>{3, 30, 60});
+  CHECK(late.said<Request>(1) == std::vector(3, Request{kAnyChunk}));
 }
 
 TEST_CASE("what an incomplete neighbour lacks is not asked of it") {

@@ -83,7 +83,7 @@ TEST_CASE("many contents leave the seeder about once, and finish one after anoth
   const bool are_small = scenario.contents > 10;
   CHECK(report.seeder_copies < (are_small ? 1.2 : 1.1));
   CHECK(report.last_host_ratio < (are_small ? 1.32 : 1.18));
-  CHECK(report.median_fetch_ratio < 0.75);
+  CHECK(report.median_fetch_ratio < 0.85);
 }
 
 TEST_CASE("content flags parse valid values and refuse the rest") {

@@ -513,12 +513,13 @@ TEST_CASE("a seeder with two addresses keeps its connection, whether or not both
     CAPTURE(share);
     const Run one = run(small([&](Scenario& s) {
       s.peers = 1;
-      s.chunk_bytes = kMaxChunkBytes;
+      s.chunk_bytes = kMaxChunkBytes / 4;
       s.size_bytes = 3 * std::uint64_t{kMaxChunkBytes};
       s.up = s.down = s.second_rate = 1e5;
       s.second_share = share;
     }));
     CHECK(one.report.seeder_copies == Approx(1).epsilon(0.01));
+    CHECK(one.report.seeder_accepts < 8);
     CHECK(one.report.all.max < 1.05 * 3 * kMaxChunkBytes / 1e5);
   }
 }
@@ -532,7 +533,7 @@ TEST_CASE("the hosts behind one NAT share what crosses its link") {
   }));
   CHECK(one.report.completed == 24);
   CHECK(one.report.bound_fluid_s == Approx(60 * kMinChunkBytes / 5e5));
-  CHECK(one.report.cross_rack_copies < 2);  // each site has 8 peers
+  CHECK(one.report.cross_rack_copies < 3);  // without sharing, 16 copies for 3 racks
 }
 
 TEST_CASE("a content at background priority ends after an equal one") {

@@ -22,7 +22,7 @@ SCENARIOS = {
     "seeders": "--peers 3 --size 32MiB --seeders 8 --up 50Mbit/s --down 50Mbit/s --seed-up 5Mbit/s --latency 10ms",
     "unequal": "--peers 40 --size 16MB --up 3MB/s --down 3MB/s --churn 0.25 --slow 0.2:300kB/s --arrive 2s",
     "vanish": "--peers 40 --size 8MiB --up 4Mbit/s --down 4Mbit/s --vanish 0.3@25%",
-    "parts": "--peers 40 --size 64MB --up 3MB/s --down 3MB/s --parts 0.3:0.05",
+    "parts": "--peers 40 --size 64MB --up 3MB/s --down 3MB/s --parts 0.7:0.05 --linger 30s",
     "slow-origin": "--peers 60 --size 24MB --chunk 256KiB --up 12MB/s --down 12MB/s --seed-up 3MB/s --latency 5ms --origin",
     "sites": "--peers 18 --size 16MiB --up 100Mbit/s --down 100Mbit/s --racks 3:20Mbit/s --nat --no-zones",
     "origin": "--peers 20 --size 80MB --chunk 256KiB --up 12MB/s --down 12MB/s --origin",
@@ -37,9 +37,9 @@ SCENARIOS = {
 MANY = 100_000
 RULES = [
     "few_whole=0 few_useful=0", "search_time=4s", "tell_interval=0s", "first_window_chunks=8", "window_time=0s", f"least_relay_window={MANY}",
-    f"served_at_once={MANY}", "site_activity=0s", "few_windows=0", f"few_givers={MANY}", "filling_share=1", f"ordered_share={MANY}",
+    f"served_at_once={MANY}", "site_activity=0s", "filling_share=1", f"ordered_share={MANY}",
     f"min_ordered_bytes={MANY ** 3}", "max_stuck_factor=1", "max_frame_gap=1h", "shared_endgame_delay=0s", "first_slots=8", "seeder_slots=8",
-    f"shared_source_slots={MANY}", "min_slot_timeout=1h max_slot_timeout=1h", f"rarity_step={MANY}", f"behind_chunks={MANY}",
+    f"shared_source_slots={MANY}", "min_slot_timeout=1h max_slot_timeout=1h",
     f"sends_per_fair_send={MANY}", "turn_spacing=1h", "exclusive_time=0s", "urgent_weight=1", "similar_rank=0", "similar_speed=1e9",
     f"pipelined_chunks={MANY}", "busy_share=1e9", "min_probe_period=1h",
 ]
