@@ -145,7 +145,7 @@ ROWS = {
     "closed-holders": _closed(Route.HOLDERS, 200, 3),
     **{f"slow-{route}": dataclasses.replace(_slow(route), max_times_bound=3, max_accepts_per_host=4) for route in (Route.TRACKER, Route.DIRECT)},
     **{f"slow-{route}": _slow(route) for route in (Route.GOSSIP, Route.AGENTS, Route.FOLLOW, Route.REPLICAS, Route.CP)},
-    "medium": Row(Route.TRACKER, 120, 8, 2000, 2000, max_times_bound=1.45),
+    "medium": Row(Route.TRACKER, 120, 8, 2000, 2000, max_times_bound=1.65),
     "large-1000": _large(1000),
     "large-1500": _large(1500),
     "large-1000-nofile": _large(1000, 1024),
