@@ -1,9 +1,8 @@
 #include "tools/lab/sim/tuning_flags.h"
 
-#include <string_view>
+#include <tuple>
 #include <type_traits>
 #include <utility>
-#include <variant>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -15,79 +14,33 @@ namespace {
 
 using peer::Tuning;
 
-struct TuningField {
-  std::string_view name;
-  std::variant<int Tuning::*, std::uint32_t Tuning::*, std::uint64_t Tuning::*, double Tuning::*,
-               Duration Tuning::*>
-      member;
-};
+#define P2P_NAMED_FIELDS(...)                         \
+  static constexpr const char* kNames = #__VA_ARGS__; \
+  auto values() { return std::tie(__VA_ARGS__); }
 
-#define P2P_TUNED(name) \
-  TuningField { #name, &Tuning::name }
-constexpr std::array kTuningFields{P2P_TUNED(degree),
-                                   P2P_TUNED(max_neighbours),
-                                   P2P_TUNED(far_degree),
-                                   P2P_TUNED(max_dialing),
-                                   P2P_TUNED(max_addresses),
-                                   P2P_TUNED(few_whole),
-                                   P2P_TUNED(few_useful),
-                                   P2P_TUNED(search_time),
-                                   P2P_TUNED(keep_alive),
-                                   P2P_TUNED(silence),
-                                   P2P_TUNED(tell_interval),
-                                   P2P_TUNED(first_window_chunks),
-                                   P2P_TUNED(min_window_chunks),
-                                   P2P_TUNED(window_time),
-                                   P2P_TUNED(least_relay_window),
-                                   P2P_TUNED(served_at_once),
-                                   P2P_TUNED(rate_interval),
-                                   P2P_TUNED(site_activity),
-                                   P2P_TUNED(few_windows),
-                                   P2P_TUNED(read_ahead_windows),
-                                   P2P_TUNED(filling_share),
-                                   P2P_TUNED(ordered_share),
-                                   P2P_TUNED(min_ordered_bytes),
-                                   P2P_TUNED(min_sent_ahead),
-                                   P2P_TUNED(max_sent_ahead),
-                                   P2P_TUNED(waste_share),
-                                   P2P_TUNED(overdue_factor),
-                                   P2P_TUNED(overdue_floor),
-                                   P2P_TUNED(stuck_after),
-                                   P2P_TUNED(max_stuck_factor),
-                                   P2P_TUNED(max_frame_gap),
-                                   P2P_TUNED(shared_endgame_delay),
-                                   P2P_TUNED(first_slots),
-                                   P2P_TUNED(upload_slots),
-                                   P2P_TUNED(seeder_slots),
-                                   P2P_TUNED(sends_per_slot),
-                                   P2P_TUNED(shared_source_slots),
-                                   P2P_TUNED(slot_timeout_factor),
-                                   P2P_TUNED(min_slot_timeout),
-                                   P2P_TUNED(max_slot_timeout),
-                                   P2P_TUNED(send_mean_parts),
-                                   P2P_TUNED(sends_per_fair_send),
-                                   P2P_TUNED(idle_link),
-                                   P2P_TUNED(turn_spacing),
-                                   P2P_TUNED(transfers_per_turn),
-                                   P2P_TUNED(min_turn_spacing),
-                                   P2P_TUNED(min_transfers_per_turn),
-                                   P2P_TUNED(urgent_size_ratio),
-                                   P2P_TUNED(exclusive_time),
-                                   P2P_TUNED(exclusive_pause),
-                                   P2P_TUNED(urgent_weight),
-                                   P2P_TUNED(similar_rank),
-                                   P2P_TUNED(similar_speed),
-                                   P2P_TUNED(speed_decay),
-                                   P2P_TUNED(pipelined_chunks),
-                                   P2P_TUNED(busy_share),
-                                   P2P_TUNED(min_probe_period),
-                                   P2P_TUNED(rounds_in_period),
-                                   P2P_TUNED(periods_per_probe),
-                                   P2P_TUNED(rate_noise),
-                                   P2P_TUNED(scale_decay),
-                                   P2P_TUNED(limited_rate_weight),
-                                   P2P_TUNED(free_rate_weight)};
-#undef P2P_TUNED
+struct NamedTuning : Tuning {
+  P2P_NAMED_FIELDS(degree, max_neighbours, far_degree, max_dialing, max_addresses, few_whole,
+                   few_useful, search_time, keep_alive, silence, tell_interval, first_window_chunks,
+                   min_window_chunks, window_time, least_relay_window, served_at_once,
+                   rate_interval, site_activity, few_windows, read_ahead_windows, filling_share,
+                   ordered_share, min_ordered_bytes, min_sent_ahead, max_sent_ahead, waste_share,
+                   overdue_factor, overdue_floor, stuck_after, max_stuck_factor, max_frame_gap,
+                   shared_endgame_delay, first_slots, upload_slots, seeder_slots, sends_per_slot,
+                   shared_source_slots, slot_timeout_factor, min_slot_timeout, max_slot_timeout,
+                   send_mean_parts, sends_per_fair_send, idle_link, turn_spacing,
+                   transfers_per_turn, min_turn_spacing, min_transfers_per_turn, urgent_size_ratio,
+                   exclusive_time, exclusive_pause, urgent_weight, similar_rank, similar_speed,
+                   speed_decay, pipelined_chunks, busy_share, min_probe_period, rounds_in_period,
+                   periods_per_probe, rate_noise, scale_decay, limited_rate_weight,
+                   free_rate_weight)
+
+  // Calls `visit` with the name and the value of each field.
+  void for_each(auto&& visit) {
+    const std::vector<std::string> names = absl::StrSplit(kNames, ", ");
+    auto name = names.begin();
+    std::apply([&](auto&... value) { (visit(*name++, value), ...); }, values());
+  }
+};
 
 template <typename Value>
 Result<Value> parse_tuned(const std::string& text) {
@@ -111,28 +64,28 @@ std::string tuned_text(auto value) { return absl::StrCat(value); }
 
 Status set_tuning(const std::string& assignment, Tuning& tuning) {
   const std::pair<std::string, std::string> parts = absl::StrSplit(assignment, '=');
-  const auto* const field = std::ranges::find(kTuningFields, parts.first, &TuningField::name);
-  if (field == kTuningFields.end())
-    return usage_error("peer/tuning.h has no field '", parts.first, "'");
-
-  return std::visit(
-      [&]<typename Value>(Value Tuning::*member) -> Status {
-        P2P_ASSIGN(tuning.*member, parse_tuned<Value>(parts.second));
-        return {};
-      },
-      field->member);
+  NamedTuning named{tuning};
+  Status status = usage_error("peer/tuning.h has no field '", parts.first, "'");
+  named.for_each([&]<typename Value>(const std::string& name, Value& value) {
+    if (name != parts.first) return;
+    const Result<Value> parsed = parse_tuned<Value>(parts.second);
+    if (parsed) value = *parsed;
+    status = parsed ? Status() : parsed.error();
+  });
+  tuning = static_cast<const Tuning&>(named);
+  return status;
 }
 
 std::vector<std::string> changed_tuning(const Tuning& tuning) {
-  std::vector<std::string> changed;
-  for (const TuningField& field : kTuningFields)
-    std::visit(
-        [&](auto member) {
-          if (tuning.*member != peer::kDefaultTuning.*member)
-            changed.push_back(
-                absl::StrCat(std::string(field.name), "=", tuned_text(tuning.*member)));
-        },
-        field.member);
+  const auto assignments = [](NamedTuning named) {
+    std::vector<std::string> all;
+    named.for_each([&](const std::string& name, auto value) {
+      all.push_back(name + "=" + tuned_text(value));
+    });
+    return all;
+  };
+  std::vector<std::string> changed = assignments({tuning});
+  for (const std::string& usual : assignments({})) std::erase(changed, usual);
   return changed;
 }
 
