@@ -136,9 +136,7 @@ class World {
   struct alignas(kCacheLineBytes) Core {
     Core(peer::HostState& host, SessionIndex index, peer::SessionConfig config, Random random,
          std::uint32_t of_life, Time now)
-        : life(of_life),
-          session(host, index, std::move(config), random, now),
-          started(now) {}
+        : life(of_life), session(host, index, std::move(config), random, now), started(now) {}
 
     std::uint32_t life;
     std::uint32_t on_way = 0;       // chunks asked for and not here, of the giver's choice too
