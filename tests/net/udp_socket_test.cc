@@ -40,8 +40,6 @@ struct Deadline {
   Timer timer;
 };
 
-int takes_no_more(uv_udp_t*, const uv_buf_t[], unsigned, const sockaddr*) { return UV_EAGAIN; }
-
 }  // namespace
 
 TEST_CASE("a datagram comes with the address it was sent from, and can be answered") {
@@ -111,41 +109,30 @@ TEST_CASE("the greatest datagram arrives whole, a longer one, and none in its pl
   loop.run();
   REQUIRE(!deadline.passed);
   CHECK(receiver.datagrams == std::vector<Bytes>{Bytes(kMaxDatagramBytes, 7), Bytes()});
-  CHECK(receiver.socket.counts().received_longer == 1);
 }
 
-TEST_CASE("what the system does not take waits, up to the limit, and then goes out in order") {
+TEST_CASE("a response leaves from the address that was asked") {
   Loop loop;
   Deadline deadline(loop);
-  constexpr std::size_t kFit = kMaxUdpQueuedBytes / kMaxDatagramBytes;
-  Receiver receiver(loop, kFit);
-  REQUIRE(receiver.socket.bind(loopback()));
-  UdpSocket sender(
-      loop, [](const Endpoint&, MutableBytes) {}, takes_no_more);
-  REQUIRE(sender.bind(loopback()));
-  for (int round = 1; round <= 2; ++round) {
-    for (std::size_t i = 0; i < kFit; ++i)
-      REQUIRE(sender.send(receiver.socket.local(),
-                          Bytes(kMaxDatagramBytes, static_cast<std::uint8_t>(i))));
-    CHECK(!sender.send(receiver.socket.local(), Bytes(kMaxDatagramBytes)));
-    CHECK(sender.counts().dropped_full == static_cast<std::uint64_t>(round));
-    loop.run();
-    REQUIRE(!deadline.passed);
-    REQUIRE(receiver.datagrams.size() == round * kFit);
-    for (std::size_t i = 0; i < kFit; ++i)
-      REQUIRE(receiver.datagrams[i + (round - 1) * kFit].front() == i);
-    receiver.wanted += kFit;
-  }
-  CHECK(sender.counts().sent == 2 * kFit);
-  CHECK(sender.counts().dropped_error == 0);
+  std::optional<UdpSocket> server;
+  server.emplace(loop,
+                 [&](const Endpoint& from, MutableBytes bytes) { server->send(from, bytes); });
+  if (!server->bind(*Endpoint::parse(GENERATE("0.0.0.0:0", "[::]:0"))))
+    return p2p::test::skip("this system has no IPv6");
+  Receiver asker(loop);
+  REQUIRE(asker.socket.bind(loopback()));
+
+  const Endpoint second{*IpAddress::parse("127.0.0.50"), server->local().port};
+  REQUIRE(asker.socket.send(second, Bytes{1}));
+  loop.run();
+  CHECK(asker.senders == std::vector{second});
 }
 
-TEST_CASE("a datagram that cannot be sent is dropped and counted") {
+TEST_CASE("a datagram that cannot be sent is dropped") {
   Loop loop;
   UdpSocket sender(loop, [](const Endpoint&, MutableBytes) {});
   REQUIRE(sender.bind(loopback()));
   CHECK(!sender.send(*Endpoint::parse("[::1]:9"), Bytes{1}));  // bound to an IPv4 address
-  CHECK(sender.counts().dropped_error == 1);
   CHECK(sender.counts().sent == 0);
 }
 
@@ -171,8 +158,7 @@ TEST_CASE("a socket may be destroyed in its own callback, and with datagrams tha
     loop.stop();
   });
   REQUIRE(receiver->bind(loopback()));
-  auto sender = std::make_unique<UdpSocket>(
-      loop, [](const Endpoint&, MutableBytes) {}, takes_no_more);
+  auto sender = std::make_unique<UdpSocket>(loop, [](const Endpoint&, MutableBytes) {});
   REQUIRE(sender->bind(loopback()));
   for (int i = 0; i < 10; ++i) REQUIRE(sender->send(receiver->local(), Bytes{1}));
   sender.reset();

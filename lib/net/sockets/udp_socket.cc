@@ -1,116 +1,132 @@
 #include "net/sockets/udp_socket.h"
 
+#include <netinet/in.h>
+#include <sys/socket.h>
+
 #include <array>
-#include <memory>
+#include <cerrno>
+#include <cstring>
+#include <optional>
 #include <utility>
 
 #include "base/check.h"
 #include "net/sockets/address.h"
+#include "net/sockets/byte_stream.h"
 
 namespace p2p::net {
 namespace {
 
-// One that waits for the system to take it.
-struct Waiting {
-  uv_udp_send_t request;
-  Bytes datagram;
+// A flood must leave the loop time for its other work.
+constexpr int kMaxReadsInTurn = 32;
+
+// The destination of a received datagram, as IP_PKTINFO or IPV6_PKTINFO gives it. sendmsg() takes
+// the same message as the source; see ip(7) and RFC 3542.
+struct PacketInfo {
+  alignas(cmsghdr) std::array<std::uint8_t, CMSG_SPACE(sizeof(in6_pktinfo))> control{};
+  std::size_t length = 0;
 };
+
+// The route back may lead through another interface.
+template <typename Info>
+void clear_interface(cmsghdr& header, auto Info::*index) {
+  Info info{};
+  std::memcpy(&info, CMSG_DATA(&header), sizeof info);
+  info.*index = 0;
+  std::memcpy(CMSG_DATA(&header), &info, sizeof info);
+}
+
+void set_option(int fd, int level, int name, int value) {
+  setsockopt(fd, level, name, &value, sizeof value);
+}
 
 }  // namespace
 
 struct UdpSocket::State {
-  uv_udp_t udp;
-  OnDatagram on_datagram;
-  TrySend try_send;
-  UdpCounts counts;
-  std::size_t queued_bytes = 0;
-  std::array<std::uint8_t, kMaxDatagramBytes> buffer;  // libuv fills one after another
+  struct Request {
+    Endpoint from;
+    PacketInfo info;
+  };
 
-  void receive(ssize_t size, const sockaddr* from, unsigned flags);
-  bool queue(const sockaddr* to, ByteView datagram);
+  // False: there was none.
+  bool receive();
+
+  OnDatagram on_datagram;
+  int fd = -1;  // also once the socket is destroyed
+  UdpCounts counts = {};
+  std::optional<Request> request = {};  // during the callback
 };
 
-UdpSocket::UdpSocket(Loop& loop, OnDatagram on_datagram, TrySend try_send) : state_(new State{}) {
-  state_->try_send = try_send;
-  state_->on_datagram = std::move(on_datagram);
-  P2P_CHECK(uv_udp_init(loop.raw(), &state_->udp) == 0);
-  state_->udp.data = state_;
-}
+UdpSocket::UdpSocket(Loop& loop, OnDatagram on_datagram)
+    : loop_(loop), state_(std::make_shared<State>(State{std::move(on_datagram)})) {}
 
-UdpSocket::~UdpSocket() {
-  // What waits is given back, cancelled, before the close callback.
-  close_and_delete(state_->udp, state_);
-}
+UdpSocket::~UdpSocket() { state_->fd = -1; }
 
 Status UdpSocket::bind(const Endpoint& where) {
-  const sockaddr_storage address = sockaddr_of(where);
-  int status = uv_udp_bind(&state_->udp, reinterpret_cast<const sockaddr*>(&address), 0);
-  if (status == 0)
-    status = uv_udp_recv_start(
-        &state_->udp,
-        [](uv_handle_t* handle, std::size_t, uv_buf_t* buffer) {
-          *buffer = uv_buffer(static_cast<State*>(handle->data)->buffer);
-        },
-        [](uv_udp_t* handle, ssize_t size, const uv_buf_t*, const sockaddr* from, unsigned flags) {
-          static_cast<State*>(handle->data)->receive(size, from, flags);
-        });
-  if (status != 0)
-    return io_error(cause_of_errno(-status), "cannot listen for UDP on ", where.to_string(), ": ",
-                    uv_text(status));
-  int wanted = kUdpReceiveBufferBytes;
-  uv_recv_buffer_size(reinterpret_cast<uv_handle_t*>(&state_->udp), &wanted);  // or what there is
-  sockaddr_storage bound{};
-  int length = sizeof bound;
-  P2P_CHECK(uv_udp_getsockname(&state_->udp, reinterpret_cast<sockaddr*>(&bound), &length) == 0);
-  local_ = endpoint_of(reinterpret_cast<const sockaddr*>(&bound));
+  sockaddr_storage address = sockaddr_of(where);
+  socklen_t length = sizeof address;
+  Fd fd(socket(address.ss_family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  const int raw = fd.get();
+  if (fd) {
+    if (where.address.is_v4()) {
+      set_option(raw, IPPROTO_IP, IP_PKTINFO, 1);
+    } else {
+      set_option(raw, IPPROTO_IPV6, IPV6_V6ONLY, 0);
+      set_option(raw, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1);
+    }
+    for (const int buffer : {SO_RCVBUF, SO_SNDBUF})
+      set_option(raw, SOL_SOCKET, buffer, kUdpBufferBytes);
+  }
+  auto* const name = reinterpret_cast<sockaddr*>(&address);
+  if (!fd || ::bind(raw, name, length) != 0 || getsockname(raw, name, &length) != 0) {
+    const int failure = errno;
+    return io_error(cause_of_errno(failure), "cannot listen for UDP on ", where.to_string(), ": ",
+                    uv_text(-failure));
+  }
+
+  watch_ = watch_readable(loop_, std::move(fd), [state = state_](int) {
+    for (int i = 0; i < kMaxReadsInTurn && state->fd >= 0 && state->receive(); ++i) continue;
+  });
+  P2P_CHECK(watch_ != nullptr);
+  state_->fd = raw;
+  local_ = endpoint_of(name);
   return {};
 }
 
-void UdpSocket::State::receive(ssize_t size, const sockaddr* from, unsigned flags) {
-  // Without an address there was nothing to read, or an error of the socket, which passes.
-  if (size < 0 || from == nullptr) return;
-  if ((flags & UV_UDP_PARTIAL) != 0) {
-    ++counts.received_longer;
-    return;
+bool UdpSocket::State::receive() {
+  std::array<std::uint8_t, kMaxDatagramBytes> buffer;
+  sockaddr_storage from{};
+  PacketInfo info;
+  iovec part{buffer.data(), buffer.size()};
+  msghdr message{&from, sizeof from, &part, 1, info.control.data(), info.control.size(), 0};
+  const ssize_t size = recvmsg(fd, &message, 0);
+  if (size < 0) return false;
+  if ((message.msg_flags & MSG_TRUNC) != 0) return true;
+
+  if (cmsghdr* const header = CMSG_FIRSTHDR(&message)) {
+    info.length = message.msg_controllen;
+    header->cmsg_level == IPPROTO_IP ? clear_interface(*header, &in_pktinfo::ipi_ifindex)
+                                     : clear_interface(*header, &in6_pktinfo::ipi6_ifindex);
   }
   ++counts.received;
-  on_datagram(endpoint_of(from), MutableBytes(buffer).first(static_cast<std::size_t>(size)));
+  request = {endpoint_of(reinterpret_cast<const sockaddr*>(&from)), info};
+  on_datagram(request->from, MutableBytes(buffer).first(static_cast<std::size_t>(size)));
+  request.reset();
+  return true;
 }
 
 bool UdpSocket::send(const Endpoint& to, ByteView datagram) {
   P2P_CHECK(datagram.size() <= kMaxDatagramBytes && local_.port != 0);
-  const sockaddr_storage storage = sockaddr_of(to);
-  const auto* address = reinterpret_cast<const sockaddr*>(&storage);
-  const uv_buf_t buffer = uv_buffer(datagram);
-  // UV_EAGAIN also where others wait already: order is kept.
-  const int status = state_->try_send(&state_->udp, &buffer, 1, address);
-  if (status == UV_EAGAIN) return state_->queue(address, datagram);
-  ++(status >= 0 ? state_->counts.sent : state_->counts.dropped_error);
-  return status >= 0;
-}
+  sockaddr_storage address = sockaddr_of(to);
+  iovec part{const_cast<std::uint8_t*>(datagram.data()), datagram.size()};
+  msghdr message{&address, sizeof address, &part, 1, nullptr, 0, 0};
+  if (auto& request = state_->request; request && request->from == to) {
+    message.msg_control = request->info.control.data();
+    message.msg_controllen = request->info.length;
+  }
 
-bool UdpSocket::State::queue(const sockaddr* to, ByteView datagram) {
-  if (queued_bytes + datagram.size() > kMaxUdpQueuedBytes) {
-    ++counts.dropped_full;
-    return false;
-  }
-  auto waiting = std::make_unique<Waiting>();
-  waiting->datagram.assign(datagram.begin(), datagram.end());
-  waiting->request.data = waiting.get();
-  const uv_buf_t bytes = uv_buffer(waiting->datagram);
-  const int status =
-      uv_udp_send(&waiting->request, &udp, &bytes, 1, to, [](uv_udp_send_t* request, int result) {
-        const std::unique_ptr<Waiting> done(static_cast<Waiting*>(request->data));
-        auto* state = static_cast<State*>(request->handle->data);
-        state->queued_bytes -= done->datagram.size();
-        ++(result == 0 ? state->counts.sent : state->counts.dropped_error);
-      });
-  if (status != 0) {
-    ++counts.dropped_error;
-    return false;
-  }
-  queued_bytes += waiting.release()->datagram.size();
-  return true;
+  const bool is_sent = sendmsg(state_->fd, &message, 0) >= 0;
+  state_->counts.sent += is_sent;
+  return is_sent;
 }
 
 const UdpCounts& UdpSocket::counts() const { return state_->counts; }

@@ -1,11 +1,10 @@
 // UdpSocket: datagrams out and in, on a loop of one thread. It knows nothing of what is in them.
 #pragma once
 
-#include <uv.h>
-
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
 
 #include "base/bytes.h"
 #include "base/endpoint.h"
@@ -15,20 +14,15 @@
 
 namespace p2p::net {
 
-// Of what the system takes no more of at once. Beyond it datagrams are dropped: late ones are worth
-// less than none, and whoever sends them copes with loss anyway.
-inline constexpr std::size_t kMaxUdpQueuedBytes = 128 * 1024;
-// What the system keeps for us while the loop is busy: a burst of some hundred datagrams. Linux
-// gives less where net.core.rmem_max says so.
-inline constexpr std::size_t kUdpReceiveBufferBytes = 1024 * 1024;
+// What the system keeps in each direction: a burst of some hundred datagrams. Linux gives less
+// where net.core.rmem_max and wmem_max say so. Further datagrams are dropped, since their senders
+// cope with loss anyway.
+inline constexpr std::size_t kUdpBufferBytes = 1024 * 1024;
 
 // Since the start. Of datagrams, not bytes.
 struct UdpCounts {
-  std::uint64_t sent = 0;             // given to the system
-  std::uint64_t dropped_full = 0;     // not sent: the queue was full
-  std::uint64_t dropped_error = 0;    // not sent: the system refused, such as for want of a route
-  std::uint64_t received = 0;         // given to the callback
-  std::uint64_t received_longer = 0;  // than kMaxDatagramBytes, and dropped
+  std::uint64_t sent = 0;      // given to the system
+  std::uint64_t received = 0;  // given to the callback, which gets none over kMaxDatagramBytes
 };
 
 // Must be destroyed on the loop's thread, before the loop. May be destroyed in its callback.
@@ -38,10 +32,7 @@ class UdpSocket {
   // DatagramOpener decrypts in place).
   using OnDatagram = std::function<void(const Endpoint& from, MutableBytes datagram)>;
 
-  // As uv_udp_try_send. Another one is for tests only: of a system that takes no more.
-  using TrySend = int (*)(uv_udp_t*, const uv_buf_t[], unsigned count, const sockaddr*);
-
-  UdpSocket(Loop& loop, OnDatagram on_datagram, TrySend try_send = uv_udp_try_send);
+  UdpSocket(Loop& loop, OnDatagram on_datagram);
   ~UdpSocket();
   UdpSocket(const UdpSocket&) = delete;
   UdpSocket& operator=(const UdpSocket&) = delete;
@@ -52,15 +43,19 @@ class UdpSocket {
   // Where it is bound, with the real port.
   const Endpoint& local() const { return local_; }
 
-  // After bind(). Never waits; at most kMaxDatagramBytes. False: it was dropped at once, and
-  // counted. True says nothing about its arrival.
+  // After bind(). Never waits; at most kMaxDatagramBytes. False: it was dropped at once. True says
+  // nothing about its arrival. A response from within the callback leaves from the address that was
+  // asked.
   bool send(const Endpoint& to, ByteView datagram);
 
   const UdpCounts& counts() const;
 
  private:
   struct State;
-  State* state_;  // freed by its close callback
+
+  Loop& loop_;
+  std::shared_ptr<State> state_;  // shared with a running callback
+  std::shared_ptr<void> watch_;   // owns the descriptor
   Endpoint local_;
 };
 
