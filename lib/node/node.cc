@@ -122,6 +122,7 @@ void Node::on_moved(const std::vector<IpAddress>& addresses, bool any_gone) {
   for (auto& [id, swarm] : swarms_) swarm.on_moved();
   refresh_announcers();
   owners_.on_moved(any_gone);
+  if (any_gone) transport_.check_addresses();
 }
 
 void Node::announce(HostedSwarm& swarm, const LinkOwners& owners) {

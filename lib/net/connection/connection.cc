@@ -79,6 +79,20 @@ bool Connection::is_handshake_overdue(Time now, Duration longest) {
   return now - created_at_ >= std::min(kHandshakeRoundTrips * round_trip_of(socket_), longest);
 }
 
+void Connection::check_path() {
+  if (is_path_dead(socket_))
+    return close(unreachable_error(Cause::kConnectionLost, remote_.to_string(),
+                                   " has stopped acknowledging packets"));
+  watches_path_ = unacknowledged_bytes(socket_) > 0;
+  if (watches_path_) lane_.watch_path(weak_from_this());
+}
+
+void Connection::check_address() {
+  if (has_lost_address(socket_))
+    close(unreachable_error(Cause::kConnectionLost, remote_.to_string(),
+                            ": this host has lost the address of the connection"));
+}
+
 std::size_t Connection::shake_hands(ByteView data) {
   const auto used = handshake_->on_bytes(data);
   const Bytes answer = handshake_->take_output();

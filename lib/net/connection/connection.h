@@ -57,6 +57,9 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   void on_drained();
   // Closes it where no frame was completed since it had read this many, and one has begun.
   void check_frame(std::uint64_t frames);
+  // These two close it if its packets get no response, and if this host has lost its address.
+  void check_path();
+  void check_address();
 
   ConnectionId id() const { return id_; }
   const Endpoint& remote() const { return remote_; }
@@ -224,7 +227,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   Time send_progress_at_ = kNever;  // the earliest time for the next SendProgress
   std::vector<Draining> draining_;  // written, and not reported as sent
   std::uint64_t written_ = 0;
-  bool watches_drain_ = false;
+  bool watches_drain_ = false, watches_path_ = false;
 
   std::optional<ParallelConnections> parallel_;  // where both sides know of them
   ParallelCount parallel_count_;

@@ -55,6 +55,11 @@ inline constexpr RateLimit handshake_limit(double per_second) {
 // retry would only add to that load. The kernel of a hung process still responds quickly.
 inline constexpr int kHandshakeRoundTrips = 60;
 
+// A path is dead once TCP has repeated a packet this often in a row, which takes 15 of its own
+// timeouts, and nothing has come back for this long.
+inline constexpr unsigned kDeadPathRetransmissions = 4;
+inline constexpr Duration kMinDeadPathSilence = std::chrono::seconds(3);
+
 // Tests shorten these.
 struct ConnectionTimeouts {
   // From accept or dial to the end of the handshake: kHandshakeRoundTrips, within these bounds.

@@ -236,6 +236,7 @@ void Connection::write_next(std::size_t payload_bytes) {
   written_ += out_.size() + filled_.frame.size();
   const Time now = Loop::now();
   pace_.on_write(now);
+  if (io_ && !std::exchange(watches_path_, true)) lane_.watch_path(weak_from_this());
   if (!filled_.frame.empty())
     note_data_frame(filled_.frame.size(), unacknowledged_bytes(socket_) >= kMinBacklogBytes, now);
   std::array<uv_buf_t, 2> parts;

@@ -25,6 +25,12 @@ std::size_t unacknowledged_bytes(uv_tcp_t& socket);
 // The smoothed round-trip time; zero if unknown.
 Duration round_trip_of(uv_tcp_t& socket);
 
+// The other side has stopped acknowledging; see kDeadPathRetransmissions. A reader that has only
+// stopped reading still acknowledges.
+bool is_path_dead(uv_tcp_t& socket);
+// The socket's own address is no longer one of this host.
+bool has_lost_address(uv_tcp_t& socket);
+
 // The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);
 

@@ -82,6 +82,11 @@ void Lane::close_soon(std::weak_ptr<Connection> connection) {
   arm_sweep();
 }
 
+void Lane::watch_path(std::weak_ptr<Connection> connection) {
+  paths_.emplace_back(Loop::now() + kSweepInterval, std::move(connection));
+  arm_sweep();
+}
+
 void Lane::watch_frame(std::weak_ptr<Connection> connection, std::uint64_t frames, Duration time) {
   const Time due = Loop::now() + time;
   const auto place =
@@ -109,7 +114,9 @@ void Lane::wake_waiting() {
 
 void Lane::arm_sweep() {
   if (sweep_armed_ || !sweep_timer_) return;
-  if (half_open_.empty() && dialling_.empty() && closing_.empty() && frames_.empty()) return;
+  if (half_open_.empty() && dialling_.empty() && closing_.empty() && frames_.empty() &&
+      paths_.empty())
+    return;
   sweep_armed_ = true;
   sweep_timer_->arm(Loop::now() + kSweepInterval);
 }
@@ -142,6 +149,11 @@ void Lane::sweep() {
     const FrameWatch watch = std::move(frames_.front());
     frames_.pop_front();
     if (const auto connection = watch.connection.lock()) connection->check_frame(watch.frames);
+  }
+  while (!paths_.empty() && paths_.front().first <= now) {
+    const auto connection = paths_.front().second.lock();
+    paths_.pop_front();
+    if (connection && !connection->closed()) connection->check_path();
   }
   arm_sweep();
 }
@@ -179,11 +191,23 @@ void Lane::limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth) {
 void Lane::apply_limits() {
   run([this] {
     for_bandwidth_.clear();
-    std::vector<std::shared_ptr<Connection>> all;  // one that goes on may end, and be forgotten
-    for (const auto& [id, connection] : connections_) all.push_back(connection);
-    for (const auto& connection : all)
+    for (const auto& connection : all())
       if (!connection->closed()) connection->on_limits();
   });
+}
+
+void Lane::check_addresses() {
+  run([this] {
+    for (const auto& connection : all())
+      if (!connection->closed()) connection->check_address();
+  });
+}
+
+// A copy, since a connection that ends is forgotten at once.
+std::vector<std::shared_ptr<Connection>> Lane::all() const {
+  std::vector<std::shared_ptr<Connection>> open;
+  for (const auto& [id, connection] : connections_) open.push_back(connection);
+  return open;
 }
 
 void Lane::dial(ConnectionId id, Endpoint remote, Secret psk) {

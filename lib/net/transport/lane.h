@@ -67,6 +67,8 @@ class Lane {
   void accept(PskList psks);
   // For all its connections, also those that wait under others. The bandwidth has them already.
   void apply_limits();
+  // Closes the connections from addresses that this host has lost.
+  void check_addresses();
   void limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth);
   void dial(ConnectionId id, Endpoint remote, Secret psk);
   // Runs `command` on the lane's thread with the connection, if it is still there.
@@ -106,6 +108,8 @@ class Lane {
   Duration frame_time() const { return config_.timeouts.frame; }
   // Calls its check_frame(frames) when this time is over, which is no longer.
   void watch_frame(std::weak_ptr<Connection> connection, std::uint64_t frames, Duration time);
+  // Calls its check_path() soon.
+  void watch_path(std::weak_ptr<Connection> connection);
   // Calls on_drained() of the connection with the watched id.
   DrainWatch& drain_watch() { return *drain_watch_; }
   const std::shared_ptr<Bandwidth>& bandwidth() const { return config_.bandwidth; }
@@ -131,6 +135,7 @@ class Lane {
   std::shared_ptr<Connection> find_open(ConnectionId id) const;
   void add(std::shared_ptr<Connection> connection, Deadlines& handshakes);
   void make_room_for_handshake();
+  std::vector<std::shared_ptr<Connection>> all() const;
   void close_all();
   void arm_sweep();
   void sweep();
@@ -143,7 +148,7 @@ class Lane {
   EffortControl effort_;
   absl::flat_hash_map<ConnectionId, std::shared_ptr<Connection>> connections_;
   // Each in the order of its deadlines, as all in it have the same timeout.
-  Deadlines half_open_, dialling_, closing_;
+  Deadlines half_open_, dialling_, closing_, paths_;
   std::deque<FrameWatch> frames_;               // in the order of their deadlines too
   std::multimap<Time, Waiting> for_bandwidth_;  // at most one of each flow of a connection
   bool sweep_armed_ = false;

@@ -105,6 +105,11 @@ class Transport {
   void set_cluster_keys(std::vector<Secret> keys);
   const ClusterKeys& cluster_keys() const { return cluster_keys_; }
 
+  // Closes the connections from addresses that this host has lost.
+  void check_addresses() {
+    for (auto& lane : lanes_) lane->check_addresses();
+  }
+
   // From now on, in both directions, for all connections: those that wait under other limits too.
   void set_limits(const BandwidthLimits& limits);
   // For traffic outside the transport that shares its limits.
