@@ -33,6 +33,18 @@ bool is_on_one_network(const Endpoint& listener) {
   return listener.is_dialable() && !listener.address.is_loopback();
 }
 
+// The listener takes only IPv4, and the owner is reached by IPv6.
+bool is_other_family(const IpAddress& owner, const Endpoint& listener) {
+  return listener.port != 0 && listener.address.is_v4() && !listener.address.is_loopback() &&
+         !owner.is_v4() && !owner.is_loopback();
+}
+
+std::vector<Endpoint> listening_addresses(const Endpoint& listener) {
+  std::vector<Endpoint> all = reachable_endpoints(listener);
+  all.resize(std::min(all.size(), tracker::kMaxAdvertised));
+  return all;
+}
+
 // Our listener on the network that leads to the owner. None if other hosts cannot dial it there.
 std::optional<Endpoint> listener_towards(const Endpoint& owner, const Endpoint& listener) {
   if (listener.port == 0 || owner.address.is_loopback()) return std::nullopt;
@@ -142,8 +154,8 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   if (announces_listener && !announce->word) announce->local = owner.local;
   // The owner would list the source address of this connection, where nothing listens.
   if (announces_listener && announce->advertised.empty() && !owner.local &&
-      is_on_one_network(transport_.local()))
-    announce->advertised = {transport_.local()};
+      (is_on_one_network(transport_.local()) || is_other_family(owner.at, transport_.local())))
+    announce->advertised = listening_addresses(transport_.local());
   if (is_answered && place.answered && !place.accepted) {
     if (!place.again) owner.waiting.push_back(id);
     place.again = std::move(message);
@@ -289,6 +301,10 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
     return fail(id, limit_error(owner.address.where.to_string(), ": all ", max_connections_,
                                 " connections for trackers and members are in use"));
 
+  // An owner lists this host at the source address of the connection.
+  std::ranges::stable_partition(*found, [this](const Endpoint& each) {
+    return !is_other_family(each.address, transport_.local());
+  });
   const Endpoint& resolved = (*found)[(attempt - 1) % found->size()];
   const auto better = avoiding_loopback(owner.address.where.host, resolved, transport_.local());
   owner.fallback = better ? std::optional(resolved) : std::nullopt;
@@ -374,7 +390,8 @@ void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened
 
   const Endpoint& listener = transport_.local();
   const bool sees_other_address =
-      is_on_one_network(listener) && !opened.remote.address.is_loopback() && !owner.local;
+      is_other_family(owner.at, listener) ||
+      (is_on_one_network(listener) && !owner.at.is_loopback() && !owner.local);
   if (sees_other_address && owner.address.is_tracker && transport_.cluster_keys().current().empty())
     net::log_warn("tracker ", owner.address.where.to_string(),
                   " sees this host at another address than that of --listen, so peers "
