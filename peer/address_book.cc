@@ -18,6 +18,21 @@ const Address* AddressBook::find(const Endpoint& endpoint) const {
   return found == by_endpoint_.end() ? nullptr : &addresses_[found->second];
 }
 
+Endpoint AddressBook::path_to(const PeerConnection& neighbour, unsigned turn) const {
+  std::vector<Endpoint> paths;
+  for (const Address& address : addresses_)
+    if (address.peer == neighbour.remote.peer && address.endpoint != neighbour.listens)
+      paths.push_back(address.endpoint);
+  paths.push_back(*neighbour.listens);
+  return paths[turn % paths.size()];
+}
+
+bool AddressBook::has_untried_source() const {
+  return std::ranges::any_of(addresses_, [](const Address& address) {
+    return address.may_be_source && !address.lasting && address.failures == 0 && !address.peer;
+  });
+}
+
 Address* AddressBook::add(const Endpoint& endpoint, Scope scope, Address::Untried state) {
   if (!endpoint.is_dialable()) return nullptr;
   if (!by_endpoint_.contains(endpoint)) {
@@ -94,6 +109,7 @@ void AddressBook::on_ended(const PeerConnection& connection, Ending ending, Time
     Address& address = addresses_[i];
     const auto* const state = std::get_if<Address::Connected>(&address.state);
     if (state == nullptr || state->connection != connection.id) continue;
+    address.has_delivered |= connection.received_bytes > 0;
     if (connection.is_settled(now)) {
       address.failures = 0;
       address.may_be_source = connection.has_sent;

@@ -58,6 +58,8 @@ struct Address {
   bool lasting = false;  // the link names it
   // The link or an owner has said so, and no settled connection has contradicted it.
   bool may_be_source = false;
+  bool is_fast = false;             // see Peers::are_fast
+  bool has_delivered = false;       // chunk data, on a connection that has ended
   std::optional<PeerId> peer = {};  // the last that responded there
 };
 
@@ -82,10 +84,19 @@ class AddressBook {
   void ban(const PeerId& peer);
 
   const Address* find(const Endpoint& endpoint) const;
+  // The addresses at which a listening neighbour has responded, by turns. That of its connection
+  // comes last.
+  Endpoint path_to(const PeerConnection& neighbour, unsigned turn) const;
+  // A source is listed, and no dial to it has ended yet.
+  bool has_untried_source() const;
   const std::vector<Address>& all() const { return addresses_; }
   bool is_local(const Endpoint& endpoint) const {
     const Address* const address = find(endpoint);
     return address != nullptr && address->scope == Scope::kLocal;
+  }
+  bool is_fast(const Endpoint& endpoint) const {
+    const Address* const address = find(endpoint);
+    return address != nullptr && address->is_fast;
   }
   bool is_lasting(const Endpoint& endpoint) const {
     const Address* const address = find(endpoint);

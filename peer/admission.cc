@@ -21,7 +21,10 @@ std::optional<Disconnect> Admission::admit(const PeerConnection& newcomer, const
   if (const PeerConnection* const old = connections_.neighbour(peer))
     return settle_duplicate(*old, newcomer, now);
 
-  if (connections_.neighbours().size() < tuning_.max_neighbours) return std::nullopt;
+  const std::size_t places = swarm == nullptr ? tuning_.max_neighbours : swarm->places();
+  if (connections_.neighbours().size() <
+      std::max(places, newcomer.is_fast ? tuning_.most_places : 0))
+    return std::nullopt;
   return make_place(newcomer, swarm, now)
       .value_or(Disconnect{newcomer.id, {ByeReason::kFull, "no free slot"}});
 }
@@ -48,8 +51,14 @@ std::optional<Disconnect> Admission::make_place(const PeerConnection& newcomer, 
     return !each->is_outbound && each->is_settled(now);
   });
   if (is_outbound && connections_.dialled_neighbours() <= tuning_.degree / 2) return std::nullopt;
+  const bool keeps_fast = 2 * static_cast<std::size_t>(std::ranges::count(
+                                  connections_.neighbours(), true, &PeerConnection::is_fast)) <
+                          connections_.neighbours().size();
   const PeerConnection* const goes = draw_idle(
-      [&](const auto& each) { return each.is_outbound == is_outbound && each.is_settled(now); },
+      [&](const auto& each) {
+        return each.is_outbound == is_outbound && each.is_settled(now) &&
+               !(each.is_fast && keeps_fast);
+      },
       swarm, now);
   if (goes == nullptr) return std::nullopt;
 

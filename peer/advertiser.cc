@@ -82,7 +82,10 @@ void Advertiser::flush(Time now) {
     if (!neighbour->ready) continue;
     const bool lacks =
         std::ranges::any_of(batch_, [&](ChunkIndex chunk) { return !neighbour->have.test(chunk); });
-    if (lacks || state_.completed || untold.size() >= kMaxUntold) tell(*neighbour, now);
+    // The sender of a chunk measures this host by its Have; see Paces.
+    const bool has_sent = neighbour->delivered_at > neighbour->told_at &&
+                          now - neighbour->told_at >= state_.tuning.min_slow_time / 4;
+    if (lacks || has_sent || state_.completed || untold.size() >= kMaxUntold) tell(*neighbour, now);
   }
   batch_.clear();
   const bool is_urgent = state_.have.size() <= kMaxUnbatchedChunks && !uploader_.has_rival();

@@ -32,6 +32,8 @@ class ConnectionProbe {
 
   void update(const Observation& seen, Time now);
   unsigned wanted() const { return wanted_; }
+  // A second connection is on trial.
+  bool is_first_trial() const { return proven_ == 1 && wanted_ > 1; }
 
  private:
   struct Period {

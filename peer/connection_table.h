@@ -36,6 +36,7 @@ struct PeerConnection {
   Stage stage = Stage::kOpen;
   Scope scope = Scope::kNear;
   bool is_outbound = false;
+  bool is_fast = false;              // see Peers::are_fast
   bool has_sent = false;             // chunk data, as a source
   std::uint64_t received_bytes = 0;  // of chunks, including those on its extra connections
   Remote remote = {};

@@ -42,6 +42,17 @@ void Dialler::add_hearsay(const std::vector<Endpoint>& endpoints, Time now) {
   if (!endpoints.empty()) first_list_at_ = std::min(first_list_at_, now);
 }
 
+void Dialler::add_fast(const std::vector<Endpoint>& endpoints, Time now) {
+  for (const Endpoint& endpoint : endpoints) {
+    if (introduced_ == tuning_.max_neighbours) return;
+    Address* const address = addresses_.add(endpoint, Scope::kNear);
+    if (address == nullptr || std::exchange(address->is_fast, true)) continue;
+    ++introduced_;
+    if (address->is_idle()) address->state = Address::Untried{};
+    wake_by(now);
+  }
+}
+
 void Dialler::on_responded(const PeerConnection& connection) {
   if (!connection.dialled) return;
   const auto& dial = std::get<Address::Dialling>(addresses_.find(*connection.dialled)->state);
@@ -51,11 +62,12 @@ void Dialler::on_responded(const PeerConnection& connection) {
 void Dialler::on_joined(const PeerConnection& neighbour, Time now) {
   // A local peer does not show whether hosts outside can reach this one.
   if (neighbour.scope == Scope::kLocal) return;
-  neighbour.is_outbound ? reach_out_.on_answered(now) : reach_out_.on_came(now);
+  const IpAddress& from = neighbour.remote.address;
+  neighbour.is_outbound ? reach_out_.on_answered(from, now) : reach_out_.on_came(from, now);
 }
 
 void Dialler::on_heartbeat(Time now) {
-  if (!is_complete_ && !is_supplied_) wake_by(now);
+  if (!is_complete_ && (!is_supplied_ || supply_.room_age(now))) wake_by(now);
 }
 
 // The search interval doubles with each dial, and shrinks by the time for which this host is fed.
@@ -89,16 +101,19 @@ std::optional<Dialler::Choice> Dialler::poll(const Swarm* swarm, Time now) {
   wake_at_ = ramp_.update(is_complete_ || connections_.dialled_neighbours() > 0, now);
   is_supplied_ = now < supply_.supplied_until() && (swarm == nullptr || swarm->role(now).relays);
   if (is_supplied_) wake_by(supply_.supplied_until());
+  wants_room_ = is_supplied_ && supply_.room_age(now) && swarm != nullptr && !swarm->has_source();
 
-  for (const Quota quota : {Quota::kSite, Quota::kRamp, Quota::kSource, Quota::kFar, Quota::kNear,
-                            Quota::kMoreFar, Quota::kSearch, Quota::kSeeker}) {
+  for (const Quota quota :
+       {Quota::kSite, Quota::kRamp, Quota::kSource, Quota::kRoom, Quota::kFast, Quota::kFar,
+        Quota::kNear, Quota::kMoreFar, Quota::kSearch, Quota::kSeeker}) {
     const Time opens = opens_at(quota);
     if (opens > now) wake_by(opens);
     const Address* const best = opens <= now ? best_due(quota, now) : nullptr;
     if (best == nullptr) continue;
 
     Choice choice{best->endpoint, {}};
-    if (quota != Quota::kSite && links() >= tuning_.max_neighbours && links() > dials()) {
+    const bool needs_place = quota != Quota::kSite && quota != Quota::kFast;
+    if (needs_place && links() >= tuning_.max_neighbours && links() > dials()) {
       choice.replaced = admission_.make_place_for_dial(swarm, now);
       if (!choice.replaced) {
         wake_by(now + kSearchInterval);
@@ -135,6 +150,10 @@ Time Dialler::opens_at(Quota quota) const {
                     connections_.dialled_neighbours() + dials() + local_dials < ramp_.dials());
     case Quota::kSource:
       return needs_source() && !is_ramping() ? hunger_since_ + kSearchInterval : kNever;
+    case Quota::kRoom:
+      return now_if(wants_room_ && may_dial && dials() == 0);
+    case Quota::kFast:
+      return now_if(introduced_ > 0 && !is_ramping() && links() < tuning_.most_places);
     case Quota::kFar:
       return now_if(may_dial && has_zone_ && links_in(Scope::kFar) < tuning_.far_degree);
     case Quota::kNear: {
@@ -180,7 +199,15 @@ std::optional<std::int64_t> Dialler::rank(Quota quota, const Address& address) c
       return rank_if(is_public, 4 * failures + (is_avoided ? 2 : 0) + (is_far ? 1 : 0));
     }
     case Quota::kSource:
-      return rank_if(address.lasting || address.is<Address::Refused>(), usual);
+      return rank_if(address.lasting || address.is<Address::Refused>() ||
+                         (address.may_be_source && address.peer),
+                     usual);
+    case Quota::kRoom:
+      return rank_if(!is_far && (!address.has_delivered || is_hungry()) &&
+                         (address.lasting || address.may_be_source),
+                     failures);
+    case Quota::kFast:
+      return rank_if(address.is_fast && address.failures < kMaxFailures, failures);
     case Quota::kFar:
     case Quota::kMoreFar:
       return rank_if(is_far, usual);
@@ -210,7 +237,10 @@ const Address* Dialler::best_due(Quota quota, Time now) {
   for (const Address& address : addresses_.all()) {
     const auto its_rank = address.is_idle() ? rank(quota, address) : std::nullopt;
     if (!its_rank) continue;
-    if (const Time at = due(address, now); at > now) {
+    // A first refusal says little beside the news of room.
+    const bool is_invited =
+        quota == Quota::kRoom && address.is<Address::Refused>() && address.failures == 1;
+    if (const Time at = is_invited ? now : due(address, now); at > now) {
       wake_by(at);
     } else if (const std::pair order(*its_rank, address.jitter);
                best == nullptr || order < best_order) {
@@ -267,9 +297,21 @@ void Dialler::start(Quota quota, const Address& address, Time now) {
                          is_site ? Scope::kLocal : (is_far ? Scope::kFar : Scope::kNear));
 }
 
+bool Dialler::is_starving() const {
+  if (hunger_ == Hunger::kStarved && !is_supplied_) return true;
+  return wants_room_ && std::ranges::none_of(addresses_.all(), [](const Address& each) {
+           return each.may_be_source || each.lasting;
+         });
+}
+
 std::size_t Dialler::wanted() const {
   if (is_complete_ || (is_ramping() && !connections_.neighbours().empty())) return 0;
-  if (needs_source()) return tuning_.degree;  // those at hand may be of this host's own group
+  // Those at hand may be of this host's own group, or dead.
+  if (needs_source() || is_starving()) {
+    const auto is_dead = [](const Address& each) { return !each.peer && each.failures > 0; };
+    const auto dead = static_cast<std::size_t>(std::ranges::count_if(addresses_.all(), is_dead));
+    return std::min(tuning_.degree + dead, std::max(tuning_.degree, kMaxPeersInMessage));
+  }
 
   std::size_t have = links_in(Scope::kNear);
   for (const Address& address : addresses_.all()) {

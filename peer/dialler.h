@@ -50,6 +50,8 @@ class Dialler {
   void add_found(const std::vector<FoundPeer>& found, Time now);
   // From a neighbour's Peers.
   void add_hearsay(const std::vector<Endpoint>& endpoints, Time now);
+  // See Peers::are_fast. It takes Tuning::max_neighbours of them in all.
+  void add_fast(const std::vector<Endpoint>& endpoints, Time now);
   // The peer has sent its Join, whether or not it is admitted.
   void on_responded(const PeerConnection& connection);
   void on_joined(const PeerConnection& neighbour, Time now);
@@ -64,8 +66,9 @@ class Dialler {
 
   // The number of further neighbours that this host could use, beyond the addresses at hand.
   std::size_t wanted() const;
-  // No neighbour has missing chunks, or is known to get them.
-  bool is_starving() const { return hunger_ == Hunger::kStarved && !is_supplied_; }
+  // No neighbour has missing chunks, or is known to get them; or a source has room, and this host
+  // does not know its address. An owner then lists sources.
+  bool is_starving() const;
   // A peer outside the site has connected to this host.
   bool was_reached() const { return reach_out_.was_reached(); }
   bool is_complete() const { return is_complete_; }
@@ -76,11 +79,19 @@ class Dialler {
     // Peers behind this host's NAT. These dials have their own budget, so a host that cannot reach
     // such peers dials all others as if it did not know them.
     kSite,
-    // See DialRamp. It closes the next five.
+    // See DialRamp. It closes the next seven.
     kRamp,
-    // The link's seeders and peers that have refused, while this host is hungry and hears no
-    // heartbeats. They wait for no other dial: where hosts accept no connections, those time out.
+    // The link's seeders, sources that have responded before, and peers that have refused, while
+    // this
+    // host is hungry and hears no heartbeats. They wait for no other dial: where hosts accept no
+    // connections, those time out.
     kSource,
+    // A source that is no neighbour, while heartbeats say that it has room. A host that it has
+    // served
+    // comes back only if it is hungry.
+    kRoom,
+    // Peers that a source has introduced as fast. They need no place.
+    kFast,
     // Other zones, up to Tuning::far_degree.
     kFar,
     // This zone, up to the degree.
@@ -127,6 +138,7 @@ class Dialler {
   const bool has_zone_;
   bool is_complete_ = false;
   bool is_supplied_ = false;  // and it relays; as of the last poll()
+  bool wants_room_ = false;   // as of the last poll()
   Hunger hunger_ = Hunger::kFed;
   DialRamp ramp_;
   Time wake_at_;
@@ -134,6 +146,7 @@ class Dialler {
   Time first_list_at_ = kNever, first_dials_ended_at_ = kNever;
   Time search_at_{};
   Duration search_interval_ = kSearchInterval;
+  std::size_t introduced_ = 0;
   ReachOut reach_out_;
 };
 

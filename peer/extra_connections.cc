@@ -4,15 +4,13 @@
 
 namespace p2p::peer {
 
-void ExtraConnections::on_neighbour(ConnectionId first, const PeerId& peer,
-                                    std::optional<Endpoint> listens) {
+void ExtraConnections::on_neighbour(ConnectionId first, const PeerId& peer, bool listens) {
   peers_.emplace(first, Peer{peer, listens});
 }
 
-void ExtraConnections::on_data(ConnectionId connection) {
-  if (const auto found = peers_.find(connection);
-      found != peers_.end() && found->second.listens && found->second.not_before == kNever)
-    found->second.not_before = Time::min();
+void ExtraConnections::on_data(ConnectionId connection, Time now) {
+  if (const auto found = peers_.find(first_of(connection)); found != peers_.end())
+    found->second.last_data = now;
 }
 
 ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation seen, Time now) {
@@ -22,10 +20,12 @@ ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation 
   seen.is_changing = std::ranges::any_of(extras_, [](const auto& each) {
     return each.second.state == State::kDialling || each.second.state == State::kRetired;
   });
+  const bool was_first_trial = probe_.is_first_trial();
   probe_.update(seen, now);
   Changes changes;
   if (probe_.wanted() == 1 && extras_.empty()) return changes;
-  for (const auto& [first, peer] : peers_) {
+  for (auto& [first, peer] : peers_) {
+    peer.failed_paths += was_first_trial && probe_.wanted() == 1;
     unsigned count = 1;
     for (auto& [id, extra] : extras_) {
       if (extra.first != first || extra.state > State::kOpen) continue;
@@ -33,8 +33,10 @@ ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation 
       extra.state = State::kRetired;
       changes.retired.push_back(id);
     }
-    for (; count < probe_.wanted() && now >= peer.not_before; ++count)
-      changes.dials.emplace_back(first, *peer.listens);
+    const bool may_dial =
+        peer.listens && now >= peer.not_before && now < peer.last_data + kExtraActivity;
+    for (; count < probe_.wanted() && may_dial; ++count)
+      changes.dials.emplace_back(first, peer.failed_paths);
   }
   return changes;
 }
@@ -61,8 +63,10 @@ bool ExtraConnections::on_joined(ConnectionId extra, const PeerId& peer) {
 
 std::vector<ConnectionId> ExtraConnections::on_closed(ConnectionId connection, Time now) {
   if (const auto extra = extras_.extract(connection); extra && extra.mapped().state <= State::kOpen)
-    if (const auto peer = peers_.find(extra.mapped().first); peer != peers_.end())
+    if (const auto peer = peers_.find(extra.mapped().first); peer != peers_.end()) {
       peer->second.not_before = now + kExtraRedialPause;
+      peer->second.failed_paths += 1;
+    }
   peers_.erase(connection);
   std::vector<ConnectionId> orphans;
   for (const auto& [id, extra] : extras_)

@@ -3,7 +3,7 @@
 //
 // Each is a whole connection, with its own keys and worker thread, and the Swarm treats it as one
 // more neighbour. Only the side that dialled it requests chunks on it. It takes no neighbour's
-// place.
+// place. It tries the peer's addresses in turn, and so finds a faster network.
 //
 // Order of calls: on_neighbour() for each first connection. update() as for ConnectionProbe; it
 // returns the changes to make, and on_dialled() follows for each dial. on_closed() ends any of
@@ -11,10 +11,8 @@
 #pragma once
 
 #include <map>
-#include <optional>
 #include <vector>
 
-#include "base/endpoint.h"
 #include "peer/connection_probe.h"
 #include "peer/swarm_types.h"
 
@@ -23,17 +21,21 @@ namespace p2p::peer {
 // A peer that has refused or closed an extra connection is not dialled again for this long.
 inline constexpr Duration kExtraRedialPause = std::chrono::seconds(10);
 
+// Only a peer that has sent data this recently is dialled.
+inline constexpr Duration kExtraActivity = std::chrono::seconds(1);
+
 class ExtraConnections {
  public:
   struct Changes {
-    std::vector<std::pair<ConnectionId, Endpoint>> dials;  // with the peer's first connection
-    std::vector<ConnectionId> retired;                     // see Swarm::retire()
+    // The peer's first connection, and the number of its addresses that have not paid.
+    std::vector<std::pair<ConnectionId, unsigned>> dials;
+    std::vector<ConnectionId> retired;  // see Swarm::retire()
   };
 
-  // `listens` is empty if the peer cannot take extra connections.
-  void on_neighbour(ConnectionId first, const PeerId& peer, std::optional<Endpoint> listens);
+  // A peer that does not listen cannot take extra connections.
+  void on_neighbour(ConnectionId first, const PeerId& peer, bool listens);
   // The neighbour has sent chunk data.
-  void on_data(ConnectionId connection);
+  void on_data(ConnectionId connection, Time now);
   // The limit and the threads of `seen` are those for all peers together.
   Changes update(ConnectionProbe::Observation seen, Time now);
   void on_dialled(ConnectionId first, ConnectionId extra);
@@ -49,8 +51,9 @@ class ExtraConnections {
   enum class State { kDialling, kOpen, kRetired, kAccepted };
   struct Peer {
     PeerId id;
-    std::optional<Endpoint> listens;
-    Time not_before = kNever;  // until it has sent data
+    bool listens;
+    unsigned failed_paths = 0;
+    Time not_before = Time::min(), last_data = Time::min();
   };
   struct Extra {
     ConnectionId first;

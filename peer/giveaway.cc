@@ -54,9 +54,9 @@ std::optional<ChunkIndex> Giveaway::next_of(const Bitfield& level, const Bitfiel
   return chunk;
 }
 
-std::optional<ChunkIndex> Giveaway::choose(const Bitfield& settled) {
-  for (const Bitfield& level : sent_)
-    if (const auto chunk = next_of(level, settled)) return chunk;
+std::optional<ChunkIndex> Giveaway::choose(const Bitfield& settled, bool prefers_sent) {
+  for (std::size_t i = 0; i < kLevels; ++i)
+    if (const auto chunk = next_of(sent_[(i + prefers_sent) % kLevels], settled)) return chunk;
   return std::nullopt;
 }
 

@@ -27,8 +27,8 @@ class Giveaway {
   bool has(ChunkIndex chunk) const;
 
   // `settled`: chunks that the asker has, was promised or turned down. Goes through at most
-  // kLevels bitfields, word by word.
-  std::optional<ChunkIndex> choose(const Bitfield& settled);
+  // kLevels bitfields, word by word. `prefers_sent`: the rarest chunks come last.
+  std::optional<ChunkIndex> choose(const Bitfield& settled, bool prefers_sent = false);
 
   // A send of the chunk began, by choice or by name; it came to nothing.
   void on_given(ChunkIndex chunk);

@@ -105,6 +105,7 @@ void fields_of(auto& fields, Is<Reject> auto& reject) {
 void fields_of(auto& fields, Is<Peers> auto& peers) {
   fields.list(peers.endpoints, kMaxPeersInMessage, "peers",
               [&](auto& endpoint) { fields.endpoint(endpoint, "endpoint"); });
+  if (fields.is_next(FieldType::kFlag, peers.are_fast)) fields.flag(peers.are_fast, "fast");
 }
 
 void fields_of(auto& fields, Is<Bye> auto& bye) {
@@ -227,6 +228,8 @@ void fields_of(auto& fields, Is<Lease> auto& lease) {
 
 void fields_of(auto& fields, Is<Heartbeat> auto& heartbeat) {
   fields.numbers("age", heartbeat.age_ms);
+  if (fields.is_next(FieldType::kNumber, heartbeat.room_age_ms.has_value()))
+    fields.numbers("room age", fields.present(heartbeat.room_age_ms));
 }
 
 void offers_field(auto& fields, auto& offers, std::size_t most) {

@@ -127,6 +127,8 @@ struct Reject {
 // Peers the sender is connected to.
 struct Peers {
   std::vector<Endpoint> endpoints;
+  // The sender is a source, and has found these and the receiver to be faster than others.
+  bool are_fast = false;
   bool operator==(const Peers&) const = default;
 };
 
@@ -258,6 +260,8 @@ struct Lease {
 // See SupplyWatch.
 struct Heartbeat {
   std::uint32_t age_ms = 0;
+  // A source had room on its uplink this long ago.
+  std::optional<std::uint32_t> room_age_ms = {};
   bool operator==(const Heartbeat&) const = default;
 };
 

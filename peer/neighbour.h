@@ -76,7 +76,9 @@ struct alignas(kCacheLineBytes) Neighbour {
   std::uint64_t nothing_at = 0;   // the swarm's opening count when it had nothing open to ask for
   Time not_before = Time::min();  // it is busy: no request before this
   double speed = 0;               // requests a second that it serves, to all; 0: not known
-  std::uint32_t load = 0;         // as it told us
+  // Seconds between its chunks while we wait for some, now and at best; 0: not known.
+  float interval = 0, best_interval = 0;
+  std::uint32_t load = 0;             // as it told us
   std::uint32_t unanswered_anys = 0;  // asks for kAnyChunk, cancelled ones too
   std::uint32_t live = 0;             // asks neither cancelled nor overdue
   std::uint32_t overdue = 0;          // asks overdue and not cancelled
@@ -85,6 +87,7 @@ struct alignas(kCacheLineBytes) Neighbour {
   bool ready = false;
   Role role = Role::kSeeder;
   bool is_local = false;               // see Swarm::set_local()
+  bool is_introduced = false;          // as fast, to this host or by it
   bool any_refused = false;            // it had nothing to choose for us
   bool source_reported = false;        // Problem::kSourceChanged, once
   bool cannot_read = false;            // it failed to read a chunk, and has sent no data since
@@ -110,6 +113,8 @@ struct alignas(kCacheLineBytes) Neighbour {
   std::vector<ChunkIndex> untold;  // verified, and not told yet
   Time told_at;                    // when it last heard our load
   Time last_said;
+  bool has_room = false;            // a source has, by this neighbour's latest Heartbeat
+  Time delivered_at = Time::min();  // its latest whole chunk
   ConnectionId connection;
   PeerId peer;
 };

@@ -28,10 +28,25 @@ bool came_late_but_fast(const Ask& ask, Time now) {
          to_seconds(took) > kMaxWaitFactor * ask.queue * to_seconds(now - ask.first_byte_at);
 }
 
+// An unfinished request gives only a lower bound.
+void learn_interval(Neighbour& neighbour, const Ask& ask, Time now, bool is_unfinished) {
+  const double sample = to_seconds(now - std::max(ask.asked_at, neighbour.delivered_at));
+  const double known = neighbour.interval;
+  neighbour.interval =
+      static_cast<float>(is_unfinished || known == 0 ? std::max(known, sample)
+                                                     : known + kSampleWeight * (sample - known));
+  if (is_unfinished) return;
+
+  neighbour.delivered_at = now;
+  if (neighbour.best_interval == 0 || neighbour.interval < neighbour.best_interval)
+    neighbour.best_interval = neighbour.interval;
+}
+
 }  // namespace
 
 // Averages times, not speeds: one lucky response must not outweigh many slow ones.
 void NeighbourSpeeds::learn(Neighbour& neighbour, const Ask& ask, Time now, bool is_unfinished) {
+  learn_interval(neighbour, ask, now, is_unfinished);
   double& speed = neighbour.speed;
   Duration took = now - ask.asked_at;
   // A chunk that came late but fast has waited for other contents, which says nothing of the next.

@@ -2,6 +2,9 @@
 // can: it may be behind a firewall or address translation. Then it dials those of whom owners tell
 // it. Sans-IO.
 //
+// A visit is evidence only for the visitor's network: a host in the office says nothing about those
+// outside its NAT, and one with IPv6 nothing about IPv4.
+//
 // Order of calls: on_came() and on_answered() as connections are joined; on_seekers() while the
 // peer is complete, then next() until it has nobody, and again at next_timeout().
 #pragma once
@@ -9,10 +12,13 @@
 #include <algorithm>
 #include <cstddef>
 #include <deque>
+#include <map>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "base/endpoint.h"
+#include "base/private_address.h"
 #include "base/time.h"
 
 namespace p2p::peer {
@@ -30,20 +36,22 @@ class ReachOut {
   static constexpr std::size_t kMost = 50;
 
   // Somebody connected to us.
-  void on_came(Time now) {
-    reached_until_ = now + kReachedFor;
+  void on_came(const IpAddress& from, Time now) {
+    const Network network = network_of(from);
+    reached_until_[network] = now + kReachedFor;
     wait_ = kWait;
-    seekers_.clear();
+    std::erase_if(seekers_,
+                  [&](const Seeker& each) { return network_of(each.endpoint.address) == network; });
   }
-  bool was_reached() const { return reached_until_ != Time::min(); }
+  bool was_reached() const { return !reached_until_.empty(); }
   // Somebody did when we dialled him, and by himself had not.
-  void on_answered(Time now) {
-    if (now >= reached_until_) wait_ = Duration{0};
+  void on_answered(const IpAddress& address, Time now) {
+    if (!is_reached_from(address, now)) wait_ = Duration{0};
   }
   void on_seekers(const std::vector<Endpoint>& endpoints, Time now) {
-    if (now < reached_until_) return;
     for (const Endpoint& endpoint : endpoints)
-      if (seekers_.size() < kMost) seekers_.push_back({endpoint, now + wait_});
+      if (seekers_.size() < kMost && !is_reached_from(endpoint.address, now))
+        seekers_.push_back({endpoint, now + wait_});
   }
 
   // Whom to dial now.
@@ -64,8 +72,23 @@ class ReachOut {
     Endpoint endpoint;
     Time due;
   };
+  // The family, and the first two bytes of a private or loopback address. All public addresses of a
+  // family are one network.
+  using Network = std::pair<bool, std::uint16_t>;
+
+  static Network network_of(const IpAddress& address) {
+    const ByteView bytes = address.wire_bytes();
+    if (address.is_loopback()) return {true, 1};
+    return {address.is_v4(), is_private(address) ? bytes[0] << 8 | bytes[1] : 0};
+  }
+  bool is_reached_from(const IpAddress& address, Time now) const {
+    const auto found = reached_until_.find(network_of(address));
+    return found != reached_until_.end() && now < found->second;
+  }
+
   std::deque<Seeker> seekers_;
-  Time reached_until_ = Time::min(), next_ = Time::min();
+  std::map<Network, Time> reached_until_;
+  Time next_ = Time::min();
   Duration wait_ = kWait;
 };
 

@@ -22,6 +22,14 @@ bool may_ask_too(const Neighbour& neighbour, Time now) {
   return may_ask(neighbour, now) && neighbour.unanswered_anys == 0 && !is_late(neighbour);
 }
 
+// The wait for its next chunk counts too, or a slow neighbour would get many requests before its
+// first ends.
+double interval_of(const Neighbour& neighbour, Time now) {
+  if (neighbour.asks.empty()) return neighbour.interval;
+  const Time since = std::max(neighbour.asks.front().asked_at, neighbour.delivered_at);
+  return std::max<double>(neighbour.interval, to_seconds(now - since));
+}
+
 }  // namespace
 
 Requester::Requester(SwarmState& state, RequestLedger& ledger, Advertiser& advertiser,
@@ -184,14 +192,67 @@ bool Requester::keeps_to_site(Time now) const {
   return outside * hosts >= window();
 }
 
+// A neighbour that is far slower than a source adds little. Its chunk ends late, and on an
+// asymmetric line the upload delays its own download. A source that gets busy slows down, which
+// lifts the limit.
+Requester::Avoidance Requester::avoidance(Time now) const {
+  Avoidance found;
+  if (state_.neighbours.seeders() == 0) return found;
+  for (const auto& each : state_.neighbours.all()) {
+    if (each->role != Role::kSeeder || each->best_interval == 0 || !may_ask(*each, now)) continue;
+    found.has_room |= each->has_room;
+    // If the source has room, only our own uploads can have delayed our requests.
+    if (each->has_room || !is_late(*each))
+      found.interval =
+          std::min(found.interval,
+                   tuning_.avoided_ratio * (each->has_room ? each->best_interval : each->interval));
+  }
+  found.interval = std::max(found.interval, to_seconds(tuning_.min_slow_time));
+
+  int majority = 0;
+  for (const auto& each : state_.neighbours.all())
+    if (each->role != Role::kSeeder && each->interval > 0)
+      majority += each->interval > found.interval ? 1 : -1;
+  found.avoids_unknown = majority > 0;
+  return found;
+}
+
+bool Requester::Avoidance::covers(const Neighbour& neighbour, Time now) const {
+  if (neighbour.role == Role::kReader) return false;
+  if (neighbour.role == Role::kSeeder) return neighbour.best_interval > interval;
+  if (interval_of(neighbour, now) > interval) return true;
+  if (neighbour.interval > 0 || neighbour.is_introduced || interval == HUGE_VAL) return false;
+  return avoids_unknown || !neighbour.asks.empty();  // one request measures it
+}
+
+// Such requests would keep a thin uplink full for many seconds.
+void Requester::withdraw_from_avoided(Time now) {
+  const Avoidance avoided = avoidance(now);
+  if (!avoided.has_room) return;
+  for (const auto& neighbour : state_.neighbours.all()) {
+    if (neighbour->role != Role::kFetcher || interval_of(*neighbour, now) <= avoided.interval)
+      continue;
+    neighbour->interval = static_cast<float>(interval_of(*neighbour, now));
+    for (std::size_t i = neighbour->asks.size(); i-- > 0;) {
+      Ask& ask = neighbour->asks[i];
+      const ChunkIndex chunk = ask.chunk;
+      if (chunk == kAnyChunk || ask.cancelled || 2 * ask.received_bytes > ask.bytes) continue;
+      ledger_.cancel(*neighbour, ask, now);
+      ledger_.reopen(chunk);
+    }
+  }
+}
+
 // Among the neighbours that may have an open chunk; ties at random.
 Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
   Neighbour* best = nullptr;
   double best_cost = 0;
   std::uint32_t ties = 0;
   const bool is_full = !has_space(), stays_local = has_local_ && keeps_to_site(now);
+  const Avoidance avoided = stays_local ? Avoidance() : avoidance(now);
   for (const auto& neighbour : state_.neighbours.all()) {
     if (neighbour->nothing_at == ledger_.epoch() || !may_ask(*neighbour, now)) continue;
+    if (avoided.covers(*neighbour, now)) continue;
     if (!overdue_too && is_late(*neighbour)) continue;
     if (stays_local && !neighbour->is_local) continue;
     if (is_full && neighbour->offers_all()) continue;
@@ -210,9 +271,13 @@ Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
 
 Neighbour* Requester::other_source(const Neighbour& first, ChunkIndex chunk, Time now) const {
   const NeighbourSpeeds& speeds = ledger_.speeds();
+  const Avoidance avoided = avoidance(now);
   Neighbour* best = nullptr;
   for (const auto& neighbour : state_.neighbours.all()) {
     if (neighbour.get() == &first || !may_ask_too(*neighbour, now)) continue;
+    if (first.role == Role::kSeeder && avoided.has_room &&
+        neighbour->interval > std::max<double>(avoided.interval, interval_of(first, now)))
+      continue;
     if (!neighbour->have.test(chunk) || neighbour->find_ask(chunk)) continue;
     if (best == nullptr || speeds.expected_seconds(*neighbour) < speeds.expected_seconds(*best))
       best = neighbour.get();
@@ -373,6 +438,7 @@ void Requester::make_way(Time now) {
 void Requester::on_timeout(Time now) {
   if (state_.completed) return;
   window_.on_time(now);
+  if (!has_local_) withdraw_from_avoided(now);
   state_.wake_by(now + tuning_.rate_interval);
 }
 

@@ -3,6 +3,7 @@
 // something useful. Late requests are repeated elsewhere.
 #pragma once
 
+#include <cmath>
 #include <optional>
 #include <vector>
 
@@ -54,6 +55,16 @@ class Requester {
   bool may_duplicate() const { return !claim_.has_rival(); }
   ChunkIndex open_count() const { return state_.neighbours.availability().open_count(); }
 
+  struct Avoidance {
+    bool covers(const Neighbour& neighbour, Time now) const;
+
+    double interval = HUGE_VAL;  // from which on a neighbour is avoided
+    bool avoids_unknown = false;
+    bool has_room = false;  // a seeder's uplink
+  };
+
+  Avoidance avoidance(Time now) const;
+  void withdraw_from_avoided(Time now);
   Neighbour* least_loaded(bool overdue_too, Time now);
   Neighbour* other_source(const Neighbour& first, ChunkIndex chunk, Time now) const;
   std::optional<ChunkIndex> pick(Neighbour& neighbour);

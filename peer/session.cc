@@ -78,6 +78,7 @@ void Session::enter_swarm(PeerConnection& connection, Time now) {
   const ConnectionId id = connection.id;
   swarm_->on_connected(id, connection.remote.peer, now);
   if (connection.scope == Scope::kLocal) swarm_->set_local(id);
+  if (connection.is_fast) swarm_->set_fast(id);
   if (connection.stage == Stage::kExtra)
     return swarm_->set_use(
         id, connection.is_outbound ? ConnectionUse::kDialledExtra : ConnectionUse::kAcceptedExtra);
@@ -177,7 +178,7 @@ void Session::on_data(ConnectionId id, ChunkIndex chunk, std::uint32_t bytes, Da
 
   const bool is_extra = connection->stage == Stage::kExtra;
   (is_extra ? connections_.find(extras_.first_of(id)) : connection)->received_bytes += bytes;
-  extras_.on_data(id);
+  extras_.on_data(id, now);
   if (kind == DataKind::kDropped)
     swarm_->on_dropped_data(id, chunk, bytes, now);
   else
@@ -315,11 +316,16 @@ void Session::act(Completed action, Time now) {
 }
 
 void Session::act(SourceProgress action, Time now) {
-  if (action.connection == 0) return pass_on_heartbeat(0, now, now);
+  if (action.connection == 0) {
+    // Neighbours must not keep sparing each other once the uplink is full.
+    if (!swarm_->has_room() && supply_.end_room(now))
+      for (const PeerConnection* each : connections_.neighbours()) send_heartbeat(each->id, now);
+    return pass_on_heartbeat(0, now, swarm_->has_room() ? now : Time::min(), now);
+  }
   PeerConnection* const source = connections_.find(extras_.first_of(action.connection));
   if (source == nullptr) return;
   source->has_sent = true;
-  pass_on_heartbeat(source->id, now, now);
+  pass_on_heartbeat(source->id, now, Time::min(), now);
 }
 
 void Session::act(StartReading action, Time now) {

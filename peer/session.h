@@ -145,6 +145,10 @@ class Session {
   bool is_needed() const { return swarm_ && swarm_->has_incomplete_neighbour(); }
   // There is evidence that a source sends, and that its data will reach this host.
   bool has_live_source(Time now) const { return now < supply_.alive_until(); }
+  // A source has just said that its uplink could carry more.
+  bool has_source_room(Time now) const { return supply_.room_age(now).has_value(); }
+  // An owner has listed a complete peer that this host has yet to try.
+  bool has_untried_source() const { return addresses_.has_untried_source(); }
   // Only chunks that are read get requested, and no read is under way.
   bool awaits_reads() const { return only_reading_ && reading_.empty(); }
 
@@ -174,9 +178,10 @@ class Session {
   void on_bye(const PeerConnection& connection, const Bye& bye, Time now);
   void ban(const PeerId& peer, Time now);
   void remove(ConnectionId id, Ending ending, Time now);
-  std::vector<Endpoint> peers_for(const PeerConnection& reader) const;
+  std::vector<Endpoint> peers_for(const PeerConnection& reader, bool only_fast = false) const;
+  void on_fast_peers(const PeerConnection& from, const std::vector<Endpoint>& endpoints, Time now);
   void send_peers(PeerConnection& to, Time now);
-  void pass_on_heartbeat(ConnectionId from, Time sent_at, Time now);
+  void pass_on_heartbeat(ConnectionId from, Time sent_at, Time room_at, Time now);
   void send_heartbeat(ConnectionId to, Time now);
   void steer_extras(Time now);
   SupplyRole role(Time now) const { return swarm_ ? swarm_->role(now) : SupplyRole(); }
@@ -198,6 +203,7 @@ class Session {
   void act(Disconnect action, Time now);
   void act(Completed action, Time now);
   void act(SourceProgress action, Time now);
+  void act(FoundFast action, Time now);
   void act(StartReading action, Time now);
   void act(StopReading action, Time now);
   void act(RepeatsOverdue action, Time now);

@@ -13,6 +13,9 @@ namespace {
 constexpr Duration kMinPeersInterval = std::chrono::seconds(5);
 // The whole crowd would dial a source's neighbours, which must pass its first chunks on.
 constexpr std::size_t kPeersInSourceRefusal = 3;
+// A handshake that takes this long has waited in the queue of a full link.
+constexpr Duration kCrowdedHandshake = std::chrono::seconds(1);
+constexpr double kMinFlowLimit = 4e6;  // bytes a second
 // Peers are counted up to this many.
 constexpr std::size_t kMaxMet = 100'000;
 
@@ -51,7 +54,16 @@ bool Session::dial(Time now) {
 
 void Session::steer_extras(Time now) {
   const Bitfield& have = swarm_->have();
-  const bool is_limited = !extra_limits_.may_dial || swarm_->is_done() || swarm_->is_deferred();
+  // No network limits a single flow to so little. Among several slow peers the rate varies, which
+  // trials would take for gains, and further connections only burden a thin line.
+  const auto is_slow = [&](const PeerConnection* each) {
+    return static_cast<double>(each->received_bytes) <
+               kMinFlowLimit * to_seconds(now - each->since) &&
+           (!each->listens || addresses_.path_to(*each, 0) == each->listens);
+  };
+  const bool is_limited = !extra_limits_.may_dial || swarm_->is_done() || swarm_->is_deferred() ||
+                          (neighbours() > 1 && neighbours() <= kMaxProbedPeers &&
+                           std::ranges::all_of(connections_.neighbours(), is_slow));
   const auto changes =
       extras_.update({.received_bytes = received_bytes_,
                       .missing_bytes = std::uint64_t{have.size() - have.count()} * chunk_bytes_,
@@ -60,7 +72,8 @@ void Session::steer_extras(Time now) {
                       .is_writing = unwritten_ > 0,
                       .round_trip = swarm_->round_trip()},
                      now);
-  for (const auto& [first, endpoint] : changes.dials) actions_.emplace_back(Dial{endpoint, first});
+  for (const auto& [first, attempt] : changes.dials)
+    actions_.emplace_back(Dial{addresses_.path_to(*connections_.find(first), attempt), first});
   for (const ConnectionId id : changes.retired) swarm_->retire(id, now);
 }
 
@@ -90,6 +103,12 @@ void Session::on_opened(ConnectionId id, const Remote& remote, Time now) {
 
   connection->stage = Stage::kOpen;
   connection->remote = remote;
+  // A crowd can delay a source's refusal for longer than the stall timeout.
+  if (const Address* const address =
+          connection->dialled ? addresses_.find(*connection->dialled) : nullptr;
+      address != nullptr && address->may_be_source && address->failures < kMaxFailures &&
+      now - connection->since >= kCrowdedHandshake)
+    supply_.on_refused(address->endpoint, now);
   send_join(*connection, !connection->dialled);
   // This saves a round trip. A peer that refuses the Join does not read the request.
   if (!swarm_) manifest_fetch_.on_connected(id, now);
@@ -110,13 +129,17 @@ void Session::on_message(ConnectionId id, const Message& message, Time now) {
   } else if (const auto* join = std::get_if<Join>(&message)) {
     on_join(*from, *join, now);
   } else if (const auto* peers = std::get_if<Peers>(&message)) {
-    if (now >= std::exchange(from->heed_peers_at, now + kMinPeersInterval))
+    if (peers->are_fast)
+      on_fast_peers(*from, peers->endpoints, now);
+    else if (now >= std::exchange(from->heed_peers_at, now + kMinPeersInterval))
       dialler_.add_hearsay(peers->endpoints, now);
   } else if (!from->has_joined()) {
     disconnect(id, {ByeReason::kViolation, "message before Join"}, now);
   } else if (const auto* heartbeat = std::get_if<Heartbeat>(&message)) {
+    const auto ago = [now](std::uint32_t ms) { return now - std::chrono::milliseconds(ms); };
     if (from->stage == Stage::kNeighbour && !dialler_.is_complete())
-      pass_on_heartbeat(id, now - std::chrono::milliseconds(heartbeat->age_ms), now);
+      pass_on_heartbeat(id, ago(heartbeat->age_ms),
+                        heartbeat->room_age_ms ? ago(*heartbeat->room_age_ms) : Time::min(), now);
     if (swarm_) swarm_->on_message(id, message, now);
   } else {
     on_content_message(*from, message, now);
@@ -157,6 +180,8 @@ void Session::admit(PeerConnection& connection, const Join& join, Time now) {
   else if (!config_.zone.empty() && join.zone != config_.zone)
     connection.scope = Scope::kFar;
 
+  connection.is_fast = connection.listens && addresses_.is_fast(*connection.listens);
+
   dialler_.on_responded(connection);
   if (auto dismissed = admission_.admit(connection, swarm_if_any(), now)) {
     const bool is_refused = dismissed->connection == connection.id;
@@ -168,7 +193,7 @@ void Session::admit(PeerConnection& connection, const Join& join, Time now) {
   connections_.admit(connection);
   addresses_.on_joined(connection);
   dialler_.on_joined(connection, now);
-  extras_.on_neighbour(connection.id, connection.remote.peer, connection.listens);
+  extras_.on_neighbour(connection.id, connection.remote.peer, connection.listens.has_value());
   if (met_.size() < kMaxMet) met_.insert(connection.remote.peer);
 
   actions_.emplace_back(Joined{connection.id});
@@ -287,13 +312,14 @@ void Session::stop(Time now) {
 
 // A reader with a zone is told only of that zone. No endpoint is passed on that would name another
 // host for the reader: a local one, a private one outside the site, or loopback on another host.
-std::vector<Endpoint> Session::peers_for(const PeerConnection& reader) const {
+std::vector<Endpoint> Session::peers_for(const PeerConnection& reader, bool only_fast) const {
   const bool is_on_loopback = reader.listens && reader.listens->address.is_loopback();
   const bool is_inside = is_on_loopback || (reader.listens && is_private(reader.listens->address));
 
   std::vector<Endpoint> peers;
   for (const PeerConnection* each : connections_.neighbours()) {
     if (!each->listens || each->remote.peer == reader.remote.peer) continue;
+    if (only_fast && !each->is_fast) continue;
     const IpAddress& address = each->listens->address;
     if (each->scope == Scope::kLocal || (address.is_loopback() && !is_on_loopback)) continue;
     if (is_private(address) && !is_inside) continue;
@@ -314,11 +340,37 @@ void Session::send_peers(PeerConnection& to, Time now) {
   send_peers_at_ = std::min(send_peers_at_, to.send_peers_at);
 }
 
+// Among many slow hosts, the fast ones would rarely meet, and each would need its own copy from the
+// source. So the source introduces a new one and a few others to each other.
+void Session::act(FoundFast action, Time /*now*/) {
+  PeerConnection* const found = connections_.find(extras_.first_of(action.connection));
+  if (found == nullptr || std::exchange(found->is_fast, true)) return;
+
+  std::vector<Endpoint> others = peers_for(*found, true);
+  random_.shuffle(others);
+  others.resize(std::min(others.size(), host_.scheduler.tuning().fast_degree));
+  for (const PeerConnection* each : connections_.neighbours())
+    if (found->listens && each->listens && std::ranges::count(others, *each->listens) > 0 &&
+        std::ranges::count(peers_for(*each, true), *found->listens) > 0)
+      send(each->id, Peers{{*found->listens}, true});
+  if (!others.empty()) send(found->id, Peers{std::move(others), true});
+}
+
+void Session::on_fast_peers(const PeerConnection& from, const std::vector<Endpoint>& endpoints,
+                            Time now) {
+  if (from.stage != Stage::kNeighbour || !swarm_ || swarm_->is_done()) return;
+  dialler_.add_fast(endpoints, now);
+  for (PeerConnection* each : connections_.neighbours())
+    if (each->listens && addresses_.is_fast(*each->listens) && !std::exchange(each->is_fast, true))
+      swarm_->set_fast(each->id);
+}
+
 // --- heartbeats
 
-void Session::pass_on_heartbeat(ConnectionId from, Time sent_at, Time now) {
+void Session::pass_on_heartbeat(ConnectionId from, Time sent_at, Time room_at, Time now) {
+  const bool has_new_room = supply_.on_room(room_at, now);
   dialler_.on_heartbeat(now);
-  if (!supply_.on_heartbeat(from, sent_at, now)) return;
+  if (!supply_.on_heartbeat(from, sent_at, now) && !has_new_room) return;
   for (const PeerConnection* neighbour : connections_.neighbours())
     if (neighbour->id != from) send_heartbeat(neighbour->id, now);
 }
@@ -326,8 +378,11 @@ void Session::pass_on_heartbeat(ConnectionId from, Time sent_at, Time now) {
 void Session::send_heartbeat(ConnectionId to, Time now) {
   const std::optional<Duration> age = supply_.heartbeat_age(now);
   if (!age) return;
-  if (const SupplyRole own = role(now); own.relays || own.source_silence)
-    send(to, Heartbeat{whole_milliseconds(*age)});
+  if (const SupplyRole own = role(now); !own.relays && !own.source_silence) return;
+
+  Heartbeat heartbeat{whole_milliseconds(*age)};
+  if (const auto room = supply_.room_age(now)) heartbeat.room_age_ms = whole_milliseconds(*room);
+  send(to, heartbeat);
 }
 
 }  // namespace p2p::peer

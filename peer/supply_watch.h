@@ -3,7 +3,8 @@
 //
 // A source that sends, and each host that receives from one, starts a Heartbeat every few seconds.
 // Only hosts that fetch every chunk pass it on. So a host that hears heartbeats is *supplied*: all
-// data will reach it through its neighbours, and it need not look for others.
+// data will reach it through its neighbours, and it need not look for others. But it dials
+// the source again if a heartbeat says that the source's uplink has room.
 //
 // A host that is refused for lack of a slot *waits for its turn*, if the refusal says that a source
 // sends. That evidence is not passed on, since no data flows by way of a refused host.
@@ -51,6 +52,27 @@ class SupplyWatch {
   }
   Time supplied_until() const { return supplier_ ? sent_at_ + life() : Time::min(); }
 
+  // A source had room on its uplink at that time. Returns whether that is news. Ages omit the time
+  // in queues, so without a pause the same news could circle for ever.
+  bool on_room(Time at, Time now) {
+    const bool was_known = room_age(now).has_value();
+    room_at_ = std::max(room_at_, at);
+    if (was_known || !room_age(now) || now < room_news_at_ + kHeartbeatInterval) return false;
+    room_news_at_ = now;
+    return true;
+  }
+  // Returns whether there was room.
+  bool end_room(Time now) {
+    const bool was_known = room_age(now).has_value();
+    room_at_ = Time::min();
+    return was_known;
+  }
+  // Nothing if that is too long ago.
+  std::optional<Duration> room_age(Time now) const {
+    if (now >= room_at_ + kHeartbeatInterval + kEarly) return std::nullopt;
+    return now - room_at_;
+  }
+
   // The peer had no free slot, and its source sent data at `sent_at`.
   void on_refused(const Endpoint& peer, Time sent_at) {
     if (sent_at < refusal_.sent_at) return;
@@ -77,7 +99,8 @@ class SupplyWatch {
   Duration turn_wait_ = kMaxTurnWait;
   Time sent_at_ = Time::min();            // of the latest heartbeat
   std::optional<ConnectionId> supplier_;  // that brought it
-  Refusal refusal_;                       // with the latest evidence
+  Time room_at_ = Time::min(), room_news_at_ = Time::min();
+  Refusal refusal_;  // with the latest evidence
 };
 
 }  // namespace p2p::peer

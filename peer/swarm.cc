@@ -113,6 +113,14 @@ void Swarm::set_local(ConnectionId connection) {
   parts_->requester.set_local(*parts_->state.neighbours.find(connection));
 }
 
+void Swarm::set_fast(ConnectionId connection) {
+  Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  if (neighbour == nullptr) return;
+  neighbour->is_introduced = true;
+  neighbour->interval = 0;
+  parts_->uploader.set_fast(*neighbour);
+}
+
 void Swarm::set_use(ConnectionId connection, ConnectionUse use) {
   Neighbourhood& neighbours = parts_->state.neighbours;
   if (Neighbour* const neighbour = neighbours.find(connection)) neighbours.set_use(*neighbour, use);
@@ -168,6 +176,7 @@ void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
       neighbours.add_chunk(neighbour, chunk);
       parts_->uploader.on_spread(chunk);
     }
+    parts_->uploader.on_have(neighbour, more->chunks, now);
     if (!more->chunks.empty()) part_if_both_done(neighbour);
   } else if (const auto* request = std::get_if<Request>(&message)) {
     violation = parts_->uploader.on_request(neighbour, request->chunk, now);
@@ -196,7 +205,8 @@ void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
     neighbour.uploads.priority = urgency->priority;
   } else if (const auto* hold = std::get_if<Hold>(&message)) {
     parts_->uploader.on_hold(neighbour, *hold);
-  } else if (std::holds_alternative<Heartbeat>(message)) {
+  } else if (const auto* heartbeat = std::get_if<Heartbeat>(&message)) {
+    neighbour.has_room = heartbeat->room_age_ms.has_value();
     // A source that sends to others is not stuck: our request is in its queue.
     if (neighbour.have.all()) neighbour.last_gain = now;
   }
@@ -443,6 +453,14 @@ SupplyRole Swarm::role(Time now) const {
   const SwarmState& state = parts_->state;
   return {!state.completed && state.left_out.none() && !parts_->requester.is_only_reading(),
           parts_->uploader.source_silence(now)};
+}
+
+std::size_t Swarm::places() const { return parts_->uploader.places(); }
+bool Swarm::has_room() const { return parts_->uploader.has_room(); }
+
+bool Swarm::has_source() const {
+  return std::ranges::any_of(parts_->state.neighbours.all(),
+                             [](const auto& each) { return each->ready && each->offers_all(); });
 }
 
 std::uint64_t Swarm::bytes_in_flight() const {

@@ -37,6 +37,8 @@ class Swarm {
   void on_connected(ConnectionId connection, const PeerId& peer, Time now);
   // Right after on_connected(): the neighbour is in our site, and shares our link to all others.
   void set_local(ConnectionId connection);
+  // A source has found the neighbour to be fast.
+  void set_fast(ConnectionId connection);
   // Right after on_connected(), for an extra connection.
   void set_use(ConnectionId connection, ConnectionUse use);
   // Disconnects an extra connection once its requests are answered.
@@ -137,6 +139,12 @@ class Swarm {
   bool has_useful_neighbour() const;
   bool has_unreadable_neighbour() const;
   SupplyRole role(Time now) const;
+  // The number of neighbours that this host admits now.
+  std::size_t places() const;
+  // This host is a source, and its uplink could carry more.
+  bool has_room() const;
+  // A neighbour has every chunk, or reads the origin.
+  bool has_source() const;
   // The bytes received of chunks that are not verified yet.
   std::uint64_t bytes_in_flight() const;
   SwarmStats stats() const;

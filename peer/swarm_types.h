@@ -72,8 +72,12 @@ struct Completed {};
 struct SourceProgress {
   ConnectionId connection;
 };
+// This host is a source, and the neighbour is much faster than others. Once for each.
+struct FoundFast {
+  ConnectionId connection;
+};
 using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
-                                 Disconnect, Report, Completed, SourceProgress>;
+                                 Disconnect, Report, Completed, SourceProgress, FoundFast>;
 
 // A SupplyRole says what a host can do for neighbours that wait for chunks. The default describes a
 // host that has no manifest yet.

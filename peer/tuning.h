@@ -20,7 +20,12 @@ struct Tuning {
   // It admits up to this many. With 50, a simulated swarm lost a fifth of its speed, since the
   // links of hosts with few neighbours were not all used.
   std::size_t max_neighbours = 18;
-  // It dials this many in other zones, unless it knows too few in its own.
+  // Slow neighbours take no place. A source has one more for this many chunks, so that it finds the
+  // fast hosts of a fleet, and the most while its uplink has room.
+  std::size_t chunks_per_place = 8, most_places = 64;
+  // A source introduces a fast host to this many others.
+  std::size_t fast_degree = 4;
+  // A host dials this many in other zones, unless it knows too few in its own.
   std::size_t far_degree = 3;
   std::size_t max_dialing = 8;
   std::size_t max_addresses = 2000;
@@ -102,6 +107,23 @@ struct Tuning {
   int send_mean_parts = 8;
   // One send in this many ignores priorities, so that no neighbour starves.
   std::uint64_t sends_per_fair_send = 4;
+
+  // --- unequal neighbours; see Paces and UplinkProbe
+
+  // A neighbour is slow if its chunk takes this many times as long as another one's beside it, and
+  // at least this long. Among slow ones it is fast within the second ratio.
+  double slow_ratio = 3, fast_ratio = 1.6;
+  Duration min_slow_time = Milliseconds(100);
+  // Slow neighbours get this share of the uplink, until no fast one has been served for this long.
+  double slow_share = 0.125;
+  Duration contest_time = Seconds(2);
+  // Neighbours that were never served have one slot of their own for this many chunks. Each slot
+  // delays the first hop, which matters less for a large content.
+  std::uint32_t chunks_per_trial_slot = 64;
+  // More flows pay if they raise the rate by this factor.
+  double uplink_gain = 1.25;
+  // No chunk is requested from a neighbour that takes this many times as long as a source.
+  double avoided_ratio = 8;
 
   // --- several contents on one link; see Budget
 

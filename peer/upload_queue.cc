@@ -46,7 +46,10 @@ UploadQueue::Pushed UploadQueue::push(UploadClient& client, ChunkIndex chunk,
     if (is_open(client, chunk)) return Pushed::kDuplicate;
     on_has(client, chunk);
   }
-  if (client.queue.empty()) waiting_.push_back(&client);
+  if (client.queue.empty()) {
+    waiting_.push_back(&client);
+    untried_ += client.turn == 0;
+  }
   client.queue.push_back(chunk);
   ++load_;
   return Pushed::kQueued;
@@ -94,6 +97,7 @@ void UploadQueue::remove(UploadClient& client) {
   for (const ChunkIndex chunk : std::exchange(client.unconfirmed, {}))
     giveaway_.on_taken_back(chunk);
   std::erase_if(slots_used_, [&](const Slot& slot) { return slot.client == &client; });
+  paces_.forget(client.pace);
 }
 
 void UploadQueue::on_has(UploadClient& client, ChunkIndex chunk) {
@@ -164,36 +168,77 @@ std::uint32_t UploadQueue::open_slots() const {
   const bool is_shared = giveaway_.has_other_source() && !unsent_.none();
   const std::uint32_t most =
       is_shared ? std::min(slots_.most, tuning_.shared_source_slots) : slots_.most;
-  return extra_slots_ + static_cast<std::uint32_t>(std::min<std::uint64_t>(
-                            most, slots_.first + whole_sends_ / tuning_.sends_per_slot));
+  const auto usual = static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(most, slots_.first + whole_sends_ / tuning_.sends_per_slot));
+  return extra_slots_ + std::max(usual, probed_slots_);
 }
 
-UploadClient* UploadQueue::next_client() const {
+UploadQueue::Space UploadQueue::space(Time now) const {
+  Space space{paces_.is_contested(now)};
+  std::uint32_t used = 0, trials = 0;
+  for (const Slot& slot : slots_used_) {
+    trials += slot.is_trial;
+    used += !slot.is_trial && !(space.is_contested && slot.client->pace.is_slow());
+  }
+  space.has_slot = used < open_slots();
+  space.has_trial_slot = untried_ > 0 && trials < trial_slots_;
+  return space;
+}
+
+bool UploadQueue::has_space_for(const UploadClient& client, const Space& space, Time now) const {
+  // Neighbours that are not known to be slow yet may hold all slots.
+  if (client.pace.skips_line() && client.sends.empty() &&
+      (client.pace.is_fast() || client.pace.under_way.empty()))
+    return true;
+  if (!space.is_contested || client.pace.is_fast()) return space.has_slot;
+  if (client.pace.is_slow()) return client.sends.empty() && now >= paces_.slow_turn_at();
+  if (!paces_.are_most_slow()) return space.has_slot;
+  // One chunk tells whether it is slow too.
+  return space.has_slot && client.pace.under_way.empty() && (client.turn > 0 || trial_slots_ == 0);
+}
+
+bool UploadQueue::is_short_of_slots(Time now) const {
+  return !paces_.is_contested(now) && std::ranges::any_of(waiting_, [](const UploadClient* client) {
+    return client->sends.empty() && can_be_served(client);
+  });
+}
+
+UploadQueue::Choice UploadQueue::next_client(Time now) const {
+  const Space free = space(now);
+  if (!free.has_slot && !free.has_trial_slot && !free.is_contested && !paces_.has_fast()) return {};
+
   const bool is_fair = turns_ % tuning_.sends_per_fair_send == 0;
   // Two chunks to one neighbour share its connection: they fill no more of our uplink than one.
+  // Slow neighbours get turns in proportion to their speed, which soon corrects a wrong verdict.
   const auto rank = [&](const UploadClient& client) {
-    return std::tuple(client.sends.size(), is_fair ? Priority::kNormal : client.priority,
-                      client.has(), client.turn);
+    return std::tuple(
+        client.sends.size(), is_fair ? Priority::kNormal : client.priority,
+        free.is_contested && client.pace.is_slow() ? client.pace.best() * client.got : Duration{},
+        client.has(), client.turn);
   };
 
-  UploadClient* best = nullptr;
-  for (UploadClient* client : waiting_)
-    if (can_be_served(client) && !client->held_back &&
-        (best == nullptr || rank(*client) < rank(*best)))
+  UploadClient *best = nullptr, *newest = nullptr;
+  for (UploadClient* client : waiting_) {
+    if (!can_be_served(client) || client->held_back) continue;
+    if (client->turn == 0) newest = client;
+    if (has_space_for(*client, free, now) && (best == nullptr || rank(*client) < rank(*best)))
       best = client;
-  return best;
+  }
+  return best == nullptr && free.has_trial_slot ? Choice{newest, true} : Choice{best};
 }
 
 void UploadQueue::leave_waiting(UploadClient& client) {
   const auto found = std::find(waiting_.begin(), waiting_.end(), &client);
   P2P_CHECK(found != waiting_.end());
   waiting_.erase(found);
+  untried_ -= client.turn == 0;
 }
 
 std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Admit& admit) {
-  if (waiting_.empty() || slots_used_.size() >= open_slots()) return std::nullopt;
+  if (waiting_.empty()) return std::nullopt;
   for (;;) {
-    UploadClient* const client = next_client();
+    const Choice choice = next_client(now);
+    UploadClient* const client = choice.client;
     if (client == nullptr) return std::nullopt;
     const std::size_t place = first_place(*client);
     Start start{client, client->queue[place]};
@@ -209,7 +254,8 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Admit& admi
       // An origin's ranges arrive out of order, and every host's hash and readers stop at the first
       // gap.
       const auto chunk = filling_ ? unsent_.next_set_not_in(client->settled, 0)
-                                  : giveaway_.choose(client->settled);
+                                  : giveaway_.choose(client->settled, client->pace.is_slow() &&
+                                                                          paces_.is_contested(now));
       if (chunk) {
         start.chunk = *chunk;
         start.chosen = true;
@@ -222,17 +268,21 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Admit& admi
       --load_;
       return start;
     }
-    begin_send(*client, start.chunk, now);
+    begin_send(choice, start.chunk, now);
     return start;
   }
 }
 
-void UploadQueue::begin_send(UploadClient& client, ChunkIndex chunk, Time now) {
+void UploadQueue::begin_send(const Choice& choice, ChunkIndex chunk, Time now) {
+  UploadClient& client = *choice.client;
+  untried_ -= client.turn == 0 && !client.queue.empty();
+  client.pace.on_started(chunk, now);
+  if (client.pace.is_slow() && paces_.is_contested(now)) paces_.on_slow_turn(now);
   client.turn = ++turns_;
   client.waits_since = now;
   const bool is_first = tracks_first_copies() && unsent_.reset(chunk);
   client.sends.push_back({chunk, now, is_first});
-  slots_used_.push_back({&client, chunk, now, is_first});
+  slots_used_.push_back({&client, chunk, now, is_first, choice.is_trial});
   giveaway_.on_given(chunk);
 }
 
@@ -255,6 +305,7 @@ std::optional<UploadClient::Send> UploadQueue::finish(UploadClient& client, Chun
       client.unconfirmed.push_back(chunk);
     mean_send_ += (now - send.since - mean_send_) / tuning_.send_mean_parts;
   } else {
+    client.pace.take(chunk);
     take_back(send);
   }
   return send;

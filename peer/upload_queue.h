@@ -8,6 +8,9 @@
 //
 // It begins with few slots, and opens one more for each few chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
+//
+// Neighbours that were never served have a few trial slots, the newest first. While fast neighbours
+// are served, slow ones take no slot, share a small part of the uplink, and get second copies.
 #pragma once
 
 #include <algorithm>
@@ -21,6 +24,7 @@
 #include "content/bitfield.h"
 #include "peer/giveaway.h"
 #include "peer/messages.h"
+#include "peer/pace.h"
 #include "peer/tuning.h"
 
 namespace p2p::peer {
@@ -53,6 +57,7 @@ struct UploadClient {
   bool dry = false;
   bool held_back = false;  // see start()
   Priority priority = Priority::kNormal;
+  Pace pace;
   Time waits_since{};  // start of its current wait for a slot
   // The number of chunks that it has from other peers, and when that was last seen to grow.
   std::uint32_t from_others = 0;
@@ -107,6 +112,9 @@ class UploadQueue {
   void on_spread(ChunkIndex chunk);
   void raise_slots(std::uint32_t most) { slots_.most = std::max(slots_.most, most); }
   void set_extra_slots(std::uint32_t slots) { extra_slots_ = slots; }
+  // See UplinkProbe.
+  void set_probed_slots(std::uint32_t slots) { probed_slots_ = slots; }
+  void set_trial_slots(std::uint32_t slots) { trial_slots_ = slots; }
   // More chunks come from elsewhere than a neighbour. Each is given away once, for a request for
   // any chunk, and such requests wait for the next: whoever asks for more copies gets them from
   // those who have one, since each that goes out twice keeps others back that are still to go out
@@ -143,6 +151,14 @@ class UploadQueue {
   Time next_timeout() const;
 
   const std::vector<UploadClient*>& waiting() const { return waiting_; }
+  // It would get a trial slot soon.
+  bool is_due_trial(const UploadClient& client) const {
+    return client.turn == 0 && untried_ < trial_slots_ && turns_ >= kMinTurnsBeforeTrial;
+  }
+  Paces& paces() { return paces_; }
+  const Paces& paces() const { return paces_; }
+  // A client without a send waits for a slot.
+  bool is_short_of_slots(Time now) const;
   Duration mean_send() const { return mean_send_; }
   std::uint32_t used_slots() const { return static_cast<std::uint32_t>(slots_used_.size()); }
   std::uint32_t most_slots() const { return slots_.most; }
@@ -152,23 +168,39 @@ class UploadQueue {
   std::uint32_t load_beside(const UploadClient& client) const;
 
  private:
+  // At the start of a crowd, all are untried.
+  static constexpr std::uint64_t kMinTurnsBeforeTrial = 8;
+
   struct Slot {
     UploadClient* client;
     ChunkIndex chunk;
     Time since;  // as in its Send
     bool is_first_copy;
+    bool is_trial;
   };
+  struct Choice {
+    UploadClient* client = nullptr;
+    bool is_trial = false;
+  };
+  struct Space {
+    bool is_contested = false, has_slot = false, has_trial_slot = false;
+  };
+
   std::uint32_t open_slots() const;
-  UploadClient* next_client() const;
+  Space space(Time now) const;
+  bool has_space_for(const UploadClient& client, const Space& space, Time now) const;
+  Choice next_client(Time now) const;
   void wake_dry();
   void take_back(const UploadClient::Send& send);
-  void begin_send(UploadClient& client, ChunkIndex chunk, Time now);
+  void begin_send(const Choice& choice, ChunkIndex chunk, Time now);
   void leave_waiting(UploadClient& client);
   Duration patience() const;
 
   const Tuning& tuning_;
   Slots slots_;
-  std::uint32_t extra_slots_ = 0;
+  std::uint32_t extra_slots_ = 0, probed_slots_ = 0, trial_slots_ = 0;
+  std::uint32_t untried_ = 0;  // waiting clients that were never served
+  Paces paces_{tuning_};
   std::uint64_t whole_sends_ = 0;
   Duration mean_send_;
   std::vector<UploadClient*> waiting_;  // those with a queue, in order of coming

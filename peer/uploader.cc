@@ -14,6 +14,8 @@ constexpr std::uint32_t kMaxUnreported = 32;
 constexpr int kMaxSlowReaders = 8;
 // A new request waits behind at most about this many requests for other contents.
 constexpr std::uint32_t kMaxLoadOfOthers = 20;
+// A smaller lead, in chunks, may be chance.
+constexpr std::uint32_t kMinLead = 16;
 // A neighbour has at least this long to get a chunk from other peers.
 constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
 
@@ -121,6 +123,40 @@ void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome out
   }
 }
 
+void Uploader::on_have(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
+  on_confirmed(neighbour, chunks, now);
+
+  // A neighbour far ahead is probably fast, and would wait behind all that have fewer chunks.
+  Pace& pace = neighbour.uploads.pace;
+  const double far_ahead = state_.tuning.slow_ratio * state_.neighbours.mean_settled() + kMinLead;
+  if (!pace.skips_line() && neighbour.have.count() > far_ahead && !queue_.paces().is_contested(now))
+    queue_.paces().set(pace, Pace::Kind::kPromising);
+}
+
+void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
+  Pace& pace = neighbour.uploads.pace;
+  std::uint64_t bytes = 0;
+  for (const ChunkIndex chunk : chunks)
+    if (pace.take(chunk) && !queue_.is_open(neighbour.uploads, chunk))
+      bytes += state_.layout.length_of(chunk);
+  if (bytes == 0) return;
+
+  queue_.paces().on_confirmed(pace, static_cast<double>(bytes) / state_.layout.usual_length(), now);
+  std::uint32_t flows = 1;
+  for (const auto& each : state_.neighbours.all()) {
+    UploadClient& other = each->uploads;
+    // Without a send in progress, a neighbour that has never confirmed a chunk may only be silent.
+    const bool is_known = !other.sends.empty() || other.pace.last != Duration{};
+    if (each->peer == neighbour.peer || other.pace.under_way.empty() || !is_known) continue;
+    queue_.paces().compare(pace, other.pace, now);
+    flows += each->use == ConnectionUse::kFirst && !other.sends.empty();
+  }
+  probe_.on_sent({confirmed_bytes_ += bytes, flows, queue_.is_short_of_slots(now)}, now);
+
+  if (is_source() && pace.is_fast() && !std::exchange(neighbour.is_introduced, true))
+    state_.actions.emplace_back(FoundFast{neighbour.connection});
+}
+
 void Uploader::forget(Neighbour& neighbour) {
   queue_.remove(neighbour.uploads);
   // The next neighbours may have no other source.
@@ -136,7 +172,7 @@ void Uploader::on_lost(ChunkIndex chunk, Time now) {
 
 void Uploader::on_timeout(Time now) {
   queue_.on_timeout(now);
-  if (!claim_.is_waiting()) return;
+  if (!claim_.is_waiting() && !queue_.paces().is_contested(now)) return;
   for (const auto& neighbour : state_.neighbours.all()) {
     const UploadClient& client = neighbour->uploads;
     while (!client.queue.empty() && client.sends.empty() &&
@@ -149,6 +185,11 @@ void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   queue_.set_extra_slots(kChunksPerExtra * state_.neighbours.count(ConnectionUse::kAcceptedExtra));
+  queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
+  queue_.set_trial_slots(is_shared
+                             ? 0
+                             : std::min(state_.have.size() / state_.tuning.chunks_per_trial_slot,
+                                        queue_.most_slots()));
   update_rank();
   claim_.begin(rank_, now);
   if (is_shared)
@@ -162,6 +203,8 @@ void Uploader::update(Time now) {
   claim_.end(
       {queue_.used_slots(), queue_.load(), queue_.has_first_copies(), state_.is_warming_up()});
   if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
+  if (queue_.paces().is_contested(now) && now < queue_.paces().slow_turn_at())
+    state_.wake_by(queue_.paces().slow_turn_at());
   state_.wake_by(queue_.next_timeout());
 }
 
@@ -232,9 +275,22 @@ void Uploader::reject_as_busy(Neighbour& neighbour, ChunkIndex chunk, Time now) 
 
 // Scaled to a fetcher's number of slots, so that a peer with more slots gets more requests.
 std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
+  // It would not wait behind the others.
+  const UploadClient& client = neighbour.uploads;
+  if (client.pace.skips_line() || (is_source() && queue_.is_due_trial(client))) return 0;
+
   const std::uint32_t others = std::min(claim_.load_of_others(), kMaxLoadOfOthers);
   return (queue_.load_beside(neighbour.uploads) + others) * state_.tuning.upload_slots /
          queue_.most_slots();
+}
+
+std::size_t Uploader::places() const {
+  const Tuning& tuning = state_.tuning;
+  const std::size_t for_search =
+      is_source() && !claim_.is_shared() ? state_.have.size() / tuning.chunks_per_place : 0;
+  const std::size_t most = std::max(tuning.most_places, tuning.max_neighbours);
+  if (has_room()) return most;
+  return std::min(tuning.max_neighbours + for_search + queue_.paces().slow(), most);
 }
 
 std::uint32_t Uploader::report_load(Neighbour& neighbour, Time now) const {

@@ -8,12 +8,13 @@
 
 #include "peer/budget.h"
 #include "peer/swarm_state.h"
+#include "peer/uplink_probe.h"
 #include "peer/upload_queue.h"
 
 namespace p2p::peer {
 
-// A request that has waited this long for other contents is rejected as busy, since its sender
-// would take a longer silence for a stall.
+// A request that has waited this long for other contents or faster neighbours is rejected as busy,
+// since its sender would take a longer silence for a stall.
 inline constexpr Duration kMaxQueueWait = std::chrono::seconds(10);
 
 // A neighbour is sent to other peers at most this often, since those may be slow, or only pass on
@@ -37,6 +38,8 @@ class Uploader {
   void forget(Neighbour& neighbour);
 
   void on_verified(ChunkIndex chunk) { queue_.on_verified(chunk); }
+  // The chunks of a Have.
+  void on_have(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now);
   // A neighbour has got the chunk, from anywhere.
   void on_spread(ChunkIndex chunk) {
     if (state_.neighbours.fetchers() > 1) queue_.on_spread(chunk);
@@ -63,10 +66,18 @@ class Uploader {
   // See SupplyRole.
   std::optional<Duration> source_silence(Time now) const;
 
+  // See the methods of Swarm with these names.
+  std::size_t places() const;
+  bool has_room() const { return is_source() && !claim_.is_shared() && probe_.has_room(); }
+  void set_fast(Neighbour& neighbour) {
+    queue_.paces().set(neighbour.uploads.pace, Pace::Kind::kFast);
+  }
+
   bool has_rival() const { return claim_.has_rival(); }
 
  private:
   bool is_source() const { return state_.have.all() || queue_.is_filling(); }
+  void on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now);
   void count_sent(std::uint32_t bytes, Time now);
   bool start_next(Time now);
   void update_rank();
@@ -78,6 +89,8 @@ class Uploader {
   Budget::Claim claim_;
   Budget::Rank rank_;
   UploadQueue queue_;
+  UplinkProbe probe_{state_.tuning};
+  std::uint64_t confirmed_bytes_ = 0;
   // Since when sends have begun and less than kSourceProgressBytes have left, and how many have.
   Time owes_since_ = kNever;
   std::uint64_t paid_bytes_ = 0;

@@ -116,7 +116,7 @@ void NoteExchange::on_opened(net::ConnectionId id, const net::Opened& opened) {
 void NoteExchange::accept(net::ConnectionId id, const net::Opened& from, const peer::Join& join) {
   const Time now = net::Loop::now();
   node_.transport().refund_handshake(from.remote.address);
-  if (!join.local) reach_out_.on_came(now);
+  if (!join.local) reach_out_.on_came(from.remote.address, now);
 
   Connection& connection =
       connections_[id] = {{from.remote.address, join.port}, now + kNoteIdleTimeout};

@@ -56,12 +56,12 @@ TEST_CASE("extra connections are admitted within limits, and end with their peer
   ExtraConnections extras;
   const PeerId peer{{1}};
   CHECK_FALSE(extras.on_joined(100, peer));
-  extras.on_neighbour(1, peer, std::nullopt);
+  extras.on_neighbour(1, peer, false);
   for (ConnectionId id = 1; id <= kMaxProbedConnections; ++id)
     CHECK(extras.on_joined(100 + id, peer) == (id < kMaxProbedConnections));
   CHECK(extras.on_closed(101, Time()).empty());
   for (std::uint8_t id = 2; id <= kMaxProbedPeers + 1; ++id)
-    extras.on_neighbour(id, PeerId{{id}}, std::nullopt);
+    extras.on_neighbour(id, PeerId{{id}}, false);
   CHECK_FALSE(extras.on_joined(200, peer));
   CHECK(extras.on_closed(1, Time()).size() == kMaxProbedConnections - 2);
 }

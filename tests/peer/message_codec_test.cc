@@ -38,6 +38,7 @@ std::vector<Message> one_of_each() {
           Reject{8, RejectReason::kSourceChanged},
           Peers{{*Endpoint::parse("1.2.3.4:80"), *Endpoint::parse("[2001:db8::1]:443")}},
           Peers{},
+          Peers{{*Endpoint::parse("1.2.3.4:80")}, true},
           Bye{ByeReason::kViolation, "chunk 9 is out of range"},
           OutlineRequest{262144},
           OutlineRequest{0, {{0, 5}, {kMaxContentBytes - 1, 1}}},
@@ -58,6 +59,7 @@ std::vector<Message> one_of_each() {
           LeaseRequest{},
           Lease{5, 70000},
           Heartbeat{4000},
+          Heartbeat{4000, 0},
           Prefixes{},
           Prefixes{{{7, UINT64_MAX, {{0, 0, 1}, {70000, 300, 9}}}, {9, 1, {{}}}}},
           PrefixProbe{{{7, 5, {{1, 2, 3}}}}},
@@ -315,6 +317,8 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
     if (auto* outline = std::get_if<OutlineRequest>(&message)) outline->ranges = {{1, 2}};
     if (auto* detail = std::get_if<DetailRequest>(&message)) detail->scope = 1;
     if (auto* bye = std::get_if<Bye>(&message)) bye->source_silence_ms = 1;
+    if (auto* peers = std::get_if<Peers>(&message)) peers->are_fast = true;
+    if (auto* heartbeat = std::get_if<Heartbeat>(&message)) heartbeat->room_age_ms = 1;
     Bytes longer = encode(message);
     for (const Bytes& value : wrong) CHECK(refused(added(longer, value)));
     for (const Bytes& value : values) {

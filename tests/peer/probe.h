@@ -33,7 +33,8 @@ inline ProbeConfig steady_config(std::uint32_t slots = 4) {
            .min_window_chunks = 4,
            .first_slots = slots,
            .upload_slots = slots,
-           .seeder_slots = slots},
+           .seeder_slots = slots,
+           .chunks_per_trial_slot = UINT32_MAX},
           {.max_window_bytes = 4 * kTestChunkBytes}};
 }
 

@@ -545,3 +545,53 @@ TEST_CASE("a content at background priority ends after an equal one") {
   }));
   CHECK(one.report.contents[1].fetches.p50 < 0.75 * one.report.contents[0].fetches.p50);
 }
+
+TEST_CASE("fast hosts do not wait behind slow ones, which finish near their own bound") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 40;
+    s.size_bytes = 256 * kMinChunkBytes;
+    s.slow = 0.9;
+    s.slow_rate = 1e5;
+    s.head_start = seconds(3);
+  }));
+  CHECK(one.report.healthy.max < 1.6 * 256 * kMinChunkBytes / 1e6);
+  CHECK(one.report.all.max < 1.5 * 256 * kMinChunkBytes / 1e5);
+}
+
+TEST_CASE("the search notices a host that waits beside an idle source") {
+  Scenario scenario = small([](Scenario& s) {
+    s.peers = 40;
+    s.size_bytes = 256 * kMinChunkBytes;
+    s.slow = 0.9;
+    s.slow_rate = 2e4;
+    s.head_start = seconds(3);
+  });
+  CHECK(broken(scenario, minutes(60)).empty());
+  scenario.tuning.most_places = scenario.tuning.max_neighbours;
+  scenario.tuning.min_slow_time = minutes(60);
+  scenario.tuning.uplink_gain = 1e9;
+  scenario.tuning.chunks_per_trial_slot = UINT32_MAX;
+  CHECK_THAT(broken(scenario, minutes(60)), Catch::Contains("beside an idle source"));
+}
+
+TEST_CASE("a source with room serves hosts with thin uplinks itself") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 50;
+    s.size_bytes = 400 * kMinChunkBytes;
+    s.up = s.down / 20;
+    s.seed_up = 100 * s.down;
+  }));
+  CHECK(one.report.all.max < 1.5 * 400 * kMinChunkBytes / 1e6);
+}
+
+TEST_CASE("a long transfer uses the faster of two networks") {
+  for (const double second : {1e5, 1e7}) {
+    const Run one = run(small([&](Scenario& s) {
+      s.peers = 1;
+      s.size_bytes = 2000 * kMinChunkBytes;
+      s.second_share = 1;
+      s.second_rate = second;
+    }));
+    CHECK(one.report.all.max < 1.3 * 2000 * kMinChunkBytes / std::max(second, 1e6));
+  }
+}

@@ -192,8 +192,10 @@ void add_options(CLI::App& app, Options& options) {
 Duration limit_of(const Scenario& scenario) {
   double seconds = 50 * scenario.fluid_bound_seconds() + 600;
   // A seeder may have to send a copy to each of them.
-  seconds +=
-      2 * (scenario.nat ? 1 : scenario.closed) * scenario.peers * scenario.fluid_bound_seconds();
+  const double copy_seconds =
+      std::max(scenario.fluid_bound_seconds(),
+               static_cast<double>(scenario.total_bytes()) / scenario.seeder_up());
+  seconds += 2 * (scenario.nat ? 1 : scenario.closed) * scenario.peers * copy_seconds;
   if (scenario.slow > 0)
     seconds += 10 * static_cast<double>(scenario.total_bytes()) / scenario.slow_rate;
   if (scenario.arrival == Scenario::Arrival::kPoisson)

@@ -142,6 +142,21 @@ void draw_fleet(Scenario& s, Random& random) {
   }
 }
 
+// Most hosts are slow, and nothing else goes wrong; see Scenario::is_calm().
+Scenario unequal_fleet(std::uint64_t seed, Random random) {
+  Scenario s;
+  s.seed = seed;
+  s.peers = 10 + static_cast<std::uint32_t>(random.below(80));
+  s.chunk_bytes = kMinChunkBytes;
+  s.size_bytes = (32 + random.below(200)) * kMinChunkBytes;
+  s.up = s.down = whole(static_cast<double>(s.size_bytes) / (1 + 9 * random.unit()));
+  s.slow = short_share(0.5 + 0.45 * random.unit());
+  s.slow_rate = whole(s.up / (10 + 50 * random.unit()));
+  if (random.chance(0.7)) s.head_start = whole_us(30 * random.unit());
+  s.direct = random.chance(0.5);
+  return s;
+}
+
 }  // namespace
 
 Result<double> parse_link_rate(const std::string& text) {
@@ -297,6 +312,14 @@ Status check(const Scenario& scenario) {
   return check_events(scenario);
 }
 
+bool Scenario::is_calm() const {
+  const bool has_faults = churn > 0 || liars > 0 || disk_faults > 0 || vanish > 0 || partition ||
+                          seeders_leave || has_tracker_down || !events.empty();
+  const bool has_other_limits = racks > 1 || disk > 0 || parts > 0 || content_count() > 1 ||
+                                seeder_connections != kDefaultSeederConnections;
+  return !has_faults && !has_other_limits && seeders == 1 && !origin;
+}
+
 std::uint32_t Scenario::slow_peers() const {
   return static_cast<std::uint32_t>(std::lround(slow * peers));
 }
@@ -414,6 +437,9 @@ Scenario random_scenario(std::uint64_t seed) {
   const auto between = [&](double low, double high) {  // evenly on a scale of powers
     return low * std::pow(high / low, random.unit());
   };
+  if (Random unequal = random.fork("unequal"); unequal.chance(0.05))
+    return unequal_fleet(seed, unequal);
+
   Scenario s;
   s.seed = seed;
   s.peers = static_cast<std::uint32_t>(between(1, 60));

@@ -138,6 +138,8 @@ struct Scenario {
     return gather ? host == content % peers : host >= peers;
   }
   double seeder_up() const { return seed_up > 0 ? seed_up : up; }
+  // One seeder has one content, and only the hosts' own links can hold it up.
+  bool is_calm() const;
   std::uint32_t second_peers() const;
   // Of those that are not slow.
   std::uint32_t slow_peers() const;

@@ -19,20 +19,22 @@ using peer::Tuning;
   auto values() { return std::tie(__VA_ARGS__); }
 
 struct NamedTuning : Tuning {
-  P2P_NAMED_FIELDS(degree, max_neighbours, far_degree, max_dialing, max_addresses, few_whole,
-                   few_useful, search_time, keep_alive, silence, tell_interval, first_window_chunks,
-                   min_window_chunks, window_time, least_relay_window, served_at_once,
-                   rate_interval, site_activity, few_windows, read_ahead_windows, filling_share,
-                   ordered_share, min_ordered_bytes, min_sent_ahead, max_sent_ahead, waste_share,
-                   overdue_factor, overdue_floor, stuck_after, max_stuck_factor, max_frame_gap,
-                   shared_endgame_delay, first_slots, upload_slots, seeder_slots, sends_per_slot,
-                   shared_source_slots, slot_timeout_factor, min_slot_timeout, max_slot_timeout,
-                   send_mean_parts, sends_per_fair_send, idle_link, turn_spacing,
-                   transfers_per_turn, min_turn_spacing, min_transfers_per_turn, urgent_size_ratio,
-                   exclusive_time, exclusive_pause, urgent_weight, similar_rank, similar_speed,
-                   speed_decay, pipelined_chunks, busy_share, min_probe_period, rounds_in_period,
-                   periods_per_probe, rate_noise, scale_decay, limited_rate_weight,
-                   free_rate_weight)
+  P2P_NAMED_FIELDS(degree, max_neighbours, chunks_per_place, most_places, fast_degree, far_degree,
+                   max_dialing, max_addresses, few_whole, few_useful, search_time, keep_alive,
+                   silence, tell_interval, first_window_chunks, min_window_chunks, window_time,
+                   least_relay_window, served_at_once, rate_interval, site_activity, few_windows,
+                   read_ahead_windows, filling_share, ordered_share, min_ordered_bytes,
+                   min_sent_ahead, max_sent_ahead, waste_share, overdue_factor, overdue_floor,
+                   stuck_after, max_stuck_factor, max_frame_gap, shared_endgame_delay, first_slots,
+                   upload_slots, seeder_slots, sends_per_slot, shared_source_slots,
+                   slot_timeout_factor, min_slot_timeout, max_slot_timeout, send_mean_parts,
+                   sends_per_fair_send, slow_ratio, fast_ratio, min_slow_time, slow_share,
+                   contest_time, chunks_per_trial_slot, uplink_gain, avoided_ratio, idle_link,
+                   turn_spacing, transfers_per_turn, min_turn_spacing, min_transfers_per_turn,
+                   urgent_size_ratio, exclusive_time, exclusive_pause, urgent_weight, similar_rank,
+                   similar_speed, speed_decay, pipelined_chunks, busy_share, min_probe_period,
+                   rounds_in_period, periods_per_probe, rate_noise, scale_decay,
+                   limited_rate_weight, free_rate_weight)
 
   // Calls `visit` with the name and the value of each field.
   void for_each(auto&& visit) {

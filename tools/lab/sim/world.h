@@ -74,7 +74,8 @@ struct HostReport {
   std::uint32_t rack = 0;
   std::uint32_t accepted = 0;  // connections, including those that it turned away
   Time arrived = kNever;
-  Time completed = kNever;  // its last fetch
+  Time completed = kNever;            // its last fetch
+  double source_sent_at_arrival = 0;  // bytes
 };
 
 struct SessionReport {
@@ -286,6 +287,8 @@ class World {
   bool is_data_lost(SessionIndex index) const;
   void act(SessionIndex index, peer::SessionAction& action);
   void send_manifest(EndIndex end, std::uint32_t offset);
+  double source_sent() const;
+  void check_wait(SessionIndex index) const;
   void check_bye(EndIndex end, const peer::Bye& bye) const;
   void completed(SessionIndex index);
 

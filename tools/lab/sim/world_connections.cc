@@ -120,6 +120,11 @@ void World::on_dial_arrived(EndIndex index) {
 Time World::arrival(EndIndex to, Duration delay) {
   const Time leaves =
       has_outage_ ? passable_from(session_at(to).host, session_at(to ^ 1).host) : now_;
+  if (leaves > now_ + net::kMinDeadPathSilence) {
+    // The sender gives the path up, and the other side learns that when packets pass again.
+    events_.push(now_ + net::kMinDeadPathSilence, EventKind::kClosed, to ^ 1);
+    events_.push(leaves, EventKind::kClosed, to);
+  }
   Time at = leaves + scenario_.latency + delay;
   if (scenario_.queue > Duration::zero()) {
     at += scenario_.queue * (links_.is_full(host_at(to ^ 1).on(ends_[to].network).up) +

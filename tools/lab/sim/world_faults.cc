@@ -98,6 +98,29 @@ void World::collect(Core& core) {
   duplicate_bytes_ += stats.duplicate_bytes;
 }
 
+double World::source_sent() const { return sessions_.back().report.sent_bytes; }
+
+// Nobody waits beside an idle source: a host's downlink and the source's uplink must not both have
+// had room for several copies. A host may need a turn or two to get a place.
+void World::check_wait(SessionIndex index) const {
+  constexpr double kSpareCopies = 3;
+  constexpr int kStartLatencies = 200;
+  const HostReport& host = hosts_[sessions_[index].host].report;
+  const double seconds = to_seconds(now_ - host.arrived);
+  const double down = host.slow ? scenario_.slow_rate : scenario_.down;
+  const double rate = std::min(down, scenario_.seeder_up());
+  const auto size = static_cast<double>(scenario_.size_bytes);
+  const double unused =
+      std::min(seconds * down - size,
+               seconds * scenario_.seeder_up() - (source_sent() - host.source_sent_at_arrival));
+  const double allowed =
+      kSpareCopies * size +
+      scenario_.layout(0).chunk_bytes * std::log2(scenario_.peers + 1.0) * kSpareCopies +
+      rate * to_seconds(peer::kMaxTurnWait + kStartLatencies * scenario_.latency);
+  if (unused > allowed)
+    broken(index, absl::StrCat("it took ", seconds, " s beside an idle source"));
+}
+
 void World::check_cap(SessionIndex session, const char* what, std::size_t size,
                       std::size_t cap) const {
   if (size > cap) broken(session, absl::StrCat(what, ": ", size, ", more than ", cap));

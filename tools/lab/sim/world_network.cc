@@ -124,6 +124,7 @@ void World::update_flows() {
         if (!ends_[end].queue.empty()) {
           advance(end);
           is_cut(end) ? stop_flow(end) : resume_flow(end);
+          if (is_cut(end)) arrival(end ^ 1);
         }
 }
 

@@ -39,6 +39,8 @@ void World::launch(SessionIndex index) {
       *host.process, index, std::move(config),
       random_.fork(absl::StrCat("host ", index, " life ", host.lives)), host.lives, now_);
 
+  hosts_[session.host].report.source_sent_at_arrival = source_sent();
+
   Core& core = *session.core;
   core.stalls = std::make_shared<engine::StallDetector>(peer::kSilentSourceTimeout, now_);
   if (scenario_.stall_timeout > Duration::zero())
@@ -177,7 +179,7 @@ void World::act(SessionIndex index, peer::SessionAction& action) {
     dial(index, *call);
   } else if (std::holds_alternative<peer::Joined>(action)) {
     check_cap(index, "neighbours", sessions_[index].core->session.neighbours(),
-              scenario_.tuning.max_neighbours);
+              std::max(scenario_.tuning.max_neighbours, scenario_.tuning.most_places));
   } else if (const auto* serve = std::get_if<peer::Serve>(&action)) {
     send_manifest(end_of(serve->connection),
                   std::get<peer::ManifestRequest>(serve->request).offset);
@@ -226,6 +228,7 @@ void World::completed(SessionIndex index) {
   if (!has_all_it_wants(index)) broken(index, "it says that it is complete, and is not");
   if (session.report.completed != kNever) return;
   session.report.completed = now_;
+  if (scenario_.is_calm()) check_wait(index);
   end_reading(index);
   refresh_announcer(index);
   if (--hosts_[session.host].unfinished == 0) on_host_complete(session.host);
