@@ -14,6 +14,9 @@ namespace {
 // fast as it gets it.
 constexpr double kCaughtUpChunks = 4;
 
+// A neighbour that gains this many times as much as this host has a faster link.
+constexpr double kFasterPeer = 3;
+
 constexpr const char* kReloadAgent =
     " in the agent's configuration, and reload it by SIGHUP or `systemctl reload p2p-agent`";
 
@@ -63,6 +66,25 @@ bool is_caught_up(const engine::FetchSample& sample, double received) {
   return !sample.peers.empty() && std::ranges::all_of(sample.peers, [&](const auto& peer) {
     return peer.share < 1 && peer.share * total <= reach;
   });
+}
+
+// The most bytes that a peer has gained which was fetching too; nothing without such a peer.
+std::optional<double> best_gain_of_peers(const FetchFacts& facts) {
+  std::optional<double> best;
+  for (const node::PeerSample& before : facts.first.peers) {
+    const auto after =
+        std::ranges::find(facts.last.peers, before.connection, &node::PeerSample::connection);
+    if (before.share < 1 && after != facts.last.peers.end())
+      best = std::max(best.value_or(0),
+                      (after->share - before.share) * static_cast<double>(facts.last.bytes_total));
+  }
+  return best;
+}
+
+// No other fetcher has much that this host lacks, so all wait for the complete peers.
+bool waits_for_source(engine::FetchSample sample, double received) {
+  std::erase_if(sample.peers, [](const auto& peer) { return peer.share == 1; });
+  return is_caught_up(sample, received);
 }
 
 std::string limit_text(const char* flag, std::uint64_t limit) {
@@ -189,6 +211,18 @@ Finding judge_fetch(const FetchFacts& facts, const HostTraffic& traffic) {
     return bottleneck(
         "peers", absl::StrCat("its peers: ", now.peers.size(), " connected, and none sends data"),
         peer_advice);
+  const std::optional<double> gain = best_gain_of_peers(facts);
+  const bool has_faster_peer = gain >= kFasterPeer * received + kCaughtUpChunks * now.chunk_bytes;
+  if (has_faster_peer || now.source_has_room)
+    return bottleneck("link",
+                      absl::StrCat("this host's link, or the path to it: ",
+                                   has_faster_peer ? "another host fetches at " +
+                                                         format_rate(*gain / traffic.seconds)
+                                                   : "the source's uplink has room"),
+                      "check this host's line and its other traffic; more seeders would not help");
+  if (waits_for_source(now, received))
+    return bottleneck("peers", "the source: the other hosts have no more than this one",
+                      "run `p2p doctor` on the seeder, whose uplink or --up-limit sets the pace");
   return bottleneck("peers",
                     absl::StrCat("its peers, or the network: ", peers.size(), " of ",
                                  now.peers.size(), " sending, the fastest is ", peers.front().from,

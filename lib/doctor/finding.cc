@@ -15,9 +15,9 @@ namespace {
 
 constexpr std::array kLevelNames = {"ok", "info", "unknown", "warning", "problem"};
 constexpr auto kCheckOrder = std::to_array<std::string_view>(
-    {"agent",   "config",   "key",     "tracker", "member", "inbound", "clock",  "disk",
-     "store",   "replicas", "rollout", "libcurl", "proxy",  "fuse",    "mirror", "registry",
-     "runtime", "source",   "origin",  "peers",   "space",  "upload",  "fetch"});
+    {"agent",    "config",  "key",      "tracker", "member",  "inbound", "subnet", "clock",
+     "disk",     "store",   "replicas", "rollout", "libcurl", "proxy",   "fuse",   "mirror",
+     "registry", "runtime", "source",   "origin",  "peers",   "space",   "upload", "fetch"});
 
 const char* level_name(Level level) { return kLevelNames.at(static_cast<std::size_t>(level)); }
 

@@ -240,6 +240,11 @@ Findings judge_http(const HttpFacts& facts) {
   return findings;
 }
 
+Findings judge_subnet(const std::optional<NeighbourOverflow>& overflow) {
+  if (!overflow) return {};
+  return {{"subnet", Level::kWarning, "neighbour_table", "", overflow->what, overflow->advice}};
+}
+
 Findings judge_fuse(const FuseFacts& facts) {
   Findings findings;
   if (facts.failure.empty())

@@ -9,6 +9,7 @@
 
 #include "base/units.h"
 #include "doctor/finding.h"
+#include "os/neighbour_table.h"
 
 namespace p2p::doctor {
 
@@ -78,6 +79,9 @@ struct HttpFacts {
   Route route = Route::kNone;  // to the source, if `user` is this command
 };
 Findings judge_http(const HttpFacts& facts);
+
+// Empty without an overflow.
+Findings judge_subnet(const std::optional<NeighbourOverflow>& overflow);
 
 struct FuseFacts {
   std::string failure = {};

@@ -342,6 +342,7 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
       if (!facts.has_chunk && !has_source()) facts.failure = problem;
     }
   }
+  facts.mute_peer = session.mute_peer();
   node.stop();
   P2P_TRY(loop.run_until(net::Loop::now() + node::kGoodbye, [&] { return node.has_said_all(); }));
   return facts;

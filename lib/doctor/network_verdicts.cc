@@ -438,6 +438,12 @@ Finding judge_peers(const SwarmFacts& facts) {
   if (!facts.read.failure.empty())
     return finding(Level::kProblem, "cannot_serve",
                    "no peer sends a sample chunk: " + facts.read.failure, kCannotServeAdvice);
+  if (!facts.read.mute_peer.empty() && !facts.is_complete)
+    return finding(
+        facts.read.bytes ? Level::kWarning : Level::kProblem, "no_data",
+        StrCat("the handshake with ", facts.read.mute_peer, " passes, but no data arrives"),
+        "the path may drop large packets: check its MTU with `ping -M do -s 1472`, and let "
+        "ICMP through; otherwise run `p2p doctor` on that peer");
   if (facts.is_like_grant && facts.contacts.empty() && facts.key != KeyState::kPresent)
     return finding(
         Level::kUnknown, "key_missing",

@@ -91,6 +91,7 @@ struct ReadFacts {
   bool has_chunk = false;  // it arrived intact
   // Why no peer sends the chunk. Empty if the peers were only slow.
   std::string failure;
+  std::string mute_peer;  // see node::SwarmSession::mute_peer()
 };
 
 struct SwarmFacts {

@@ -11,11 +11,12 @@
 namespace p2p::engine {
 
 struct FetchSample {
-  bool is_local_work = false;  // it hashes, copies or syncs data, and does not need the network
-  bool is_writing = false;     // a chunk, at this moment
-  bool has_source = false;     // a peer or the origin has something that is missing
-  bool is_queued = false;      // other downloads of this host go first
-  bool awaits_reads = false;   // an on-demand mount that nobody reads
+  bool is_local_work = false;    // it hashes, copies or syncs data, and does not need the network
+  bool is_writing = false;       // a chunk, at this moment
+  bool has_source = false;       // a peer or the origin has something that is missing
+  bool is_queued = false;        // other downloads of this host go first
+  bool awaits_reads = false;     // an on-demand mount that nobody reads
+  bool source_has_room = false;  // on its uplink, by its own word
   bool is_blob = false, reads_origin = false;
   std::string search = {};           // without a source: who was asked, and with what result
   std::string unreadable_peer = {};  // without a source: a peer that cannot read its files

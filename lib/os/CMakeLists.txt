@@ -8,6 +8,7 @@ add_library(p2p_os STATIC
   key_file.cc
   resources.cc
   mounts.cc
+  neighbour_table.cc
   on_threads.cc
   private_file.cc
   removal_guard.cc

@@ -425,3 +425,16 @@ TEST_CASE("a load balancer in front of trackers is told from restarts") {
   for (const char* several : {"aba", "abca", "abbccb"})
     CHECK(verdict_of(several) == "warning load_balanced");
 }
+
+TEST_CASE("a slow source is told from a slow link of this host") {
+  FetchFacts facts = fetch_from_peer();
+  facts.first.peers.push_back({2, "10.0.0.2", 0, 0.49});
+  facts.last.peers.push_back({2, "10.0.0.2", 0, 0.5});
+  CHECK_THAT(judge_fetch(facts, {}).message, Catch::Contains("the bottleneck is the source"));
+
+  facts.last.source_has_room = true;
+  CHECK(verdict(judge_fetch(facts, {})) == "info link");
+  facts.last.source_has_room = false;
+  facts.last.peers.back().share = 0.59;
+  CHECK(verdict(judge_fetch(facts, {})) == "info link");
+}

@@ -56,3 +56,14 @@ TEST_CASE("an error names the seeder's answer, and not the crowd's") {
   search.owner_failures = {"the tracker's"};
   CHECK(search.outcome() == "the seeder's answer; the tracker's");
 }
+
+TEST_CASE("the advice after a timeout follows the evidence") {
+  engine::PeerSearch search;
+  search.is_seeder_full = true;
+  CHECK_THAT(search.advice(), Catch::Contains("other hosts have its slots"));
+  search.overflow = {"the table has overflowed", "raise gc_thresh3"};
+  CHECK(search.advice() == "Also, the table has overflowed: raise gc_thresh3.");
+  search.mute = "10.0.0.7:4711";
+  CHECK(search.outcome() == "the handshake with 10.0.0.7:4711 passed, but no data is arriving");
+  CHECK_THAT(search.advice(), Catch::Contains("MTU"));
+}

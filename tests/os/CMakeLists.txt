@@ -6,6 +6,7 @@ p2p_test(
   child_process_test.cc
   resources_test.cc
   mounts_test.cc
+  neighbour_table_test.cc
   private_file_test.cc
   remove_tree_test.cc
   rooted_test.cc

@@ -479,6 +479,7 @@ FetchSample Download::sample() const {
   sample.chunk_bytes = entry_.manifest->chunk_bytes;
   sample.peer_bytes = session().core().received_bytes();
   sample.peers = session().peer_samples();
+  sample.source_has_room = session().core().has_source_room(net::Loop::now());
   sample.awaits_reads = session().core().awaits_reads();
   return sample;
 }

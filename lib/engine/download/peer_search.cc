@@ -59,6 +59,7 @@ std::string PeerSearch::text() const {
 std::string PeerSearch::outcome() const {
   std::vector<std::string> parts;
   if (!unreadable.empty()) return unreadable + " cannot read its files";
+  if (!mute.empty()) return "the handshake with " + mute + " passed, but no data is arriving";
   if (!seeder_failures.empty()) parts.push_back(first_of(seeder_failures, refusing));
   if (!owner_failures.empty()) parts.push_back(first_of(owner_failures, refusing));
   if (is_alone) parts.push_back("no cluster member is responding");
@@ -75,7 +76,13 @@ std::string PeerSearch::advice() const {
   if (!unreadable.empty())
     return absl::StrCat("Check the log of ", unreadable,
                         ", and that its seeded files are still in place.");
-  if (is_seeder_full) return "The seeder runs, but is not known to send data: check its log.";
+  if (!mute.empty())
+    return "The path may drop large packets: check its MTU with `ping -M do -s 1472`, and let ICMP "
+           "through. Otherwise check that peer's log.";
+  if (overflow) return absl::StrCat("Also, ", overflow->what, ": ", overflow->advice, ".");
+  if (is_seeder_full)
+    return "The seeder runs, and other hosts have its slots. Try again with a longer "
+           "--stall-timeout; `p2p doctor` on the seeder shows how fast it sends.";
   if (knows_peers && !has_met_peer && !have_all_failed)
     return "Check that the seeder is running. If it is, neither host can connect to the other: "
            "open the port of one of them in the firewall, or seed from a third host that both can "

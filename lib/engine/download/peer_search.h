@@ -1,8 +1,11 @@
 // PeerSearch: the hosts that a download has asked for peers, and the results, for its messages.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
+
+#include "os/neighbour_table.h"
 
 namespace p2p::engine {
 
@@ -21,6 +24,8 @@ struct PeerSearch {
   // The last failure of each. A seeder's is its own response, if it gave one.
   std::vector<std::string> seeder_failures, owner_failures, peer_failures;
   std::string unreadable;  // a connected peer that cannot read its files
+  std::string mute;        // see SwarmSession::mute_peer()
+  std::optional<NeighbourOverflow> overflow;
   std::size_t trackers = 0, peers = 0, silent_peers = 0, full_peers = 0, asked_members = 0;
   bool is_seeder_full = false;
   bool is_alone = false;         // no other cluster member responds

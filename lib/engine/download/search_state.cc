@@ -62,6 +62,9 @@ PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& recor
 
   if (const auto* const gossip = network.node().gossip()) found.is_alone = gossip->is_alone();
   found.unreadable = session.unreadable_peer();
+  found.mute = session.mute_peer();
+  if (!found.seeder_failures.empty() || !found.owner_failures.empty() || found.silent_peers > 0)
+    found.overflow = find_neighbour_overflow();
   return found;
 }
 

@@ -12,6 +12,8 @@ namespace {
 
 // Waits shorter than this are not shown.
 constexpr Duration kSilentWait = std::chrono::seconds(1);
+// A request with a shorter timeout wants a quick result, and does not wait for dials to dead hosts.
+constexpr Duration kMinTimeoutForAllHolders = std::chrono::seconds(10);
 
 }  // namespace
 
@@ -81,7 +83,8 @@ std::optional<Error> StallDetector::verdict(Duration timeout, Time since, bool i
         is_resumable
             ? "Verified data is kept; run the same command again when an intact copy is seeded"
             : "Seed an intact copy, and try again");
-  if (!has_expired) return std::nullopt;
+  if (!has_expired || (seen_.has_untried_source && timeout >= kMinTimeoutForAllHolders))
+    return std::nullopt;
   if (seen_.reads_origin)
     return unreachable_error(Cause::kTimeout, "the origin has stalled for ",
                              format_duration(now_ - last_progress_),
@@ -139,7 +142,9 @@ StallDetector::Observation observe_session(const peer::Session& session, Phase p
           .peers = session.neighbours(),
           .has_source = session.has_useful_neighbour(),
           .is_queued = session.running() && session.swarm().is_deferred(),
-          .has_live_source = session.has_live_source(now)};
+          .has_live_source = session.has_live_source(now),
+          .has_untried_source =
+              session.hunger() == peer::Hunger::kStarved && session.has_untried_source()};
 }
 
 }  // namespace p2p::engine

@@ -56,6 +56,7 @@ class StallDetector {
     bool reads_origin = false;
     bool awaits_quota = false;     // the origin has said when it will serve again
     bool has_live_source = false;  // a source sends to other hosts; see peer::SupplyWatch
+    bool has_untried_source = false;
   };
 
   // Sources that send nothing for `stall_timeout` count as having nothing.

@@ -16,6 +16,8 @@ namespace {
 constexpr std::size_t kMaxFailures = 100;
 // A source that gave no trouble for so long was well.
 constexpr Duration kCalmTime = std::chrono::minutes(10);
+// A peer responds to a Join or a request sooner than this.
+constexpr Duration kMuteTime = std::chrono::seconds(2);
 // A peer sends only a few messages before it gets a response.
 constexpr std::size_t kMaxDeferredMessages = 32;
 
@@ -318,6 +320,7 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
   const bool is_busy = why.cause == Cause::kServerBusy;
   if (const peer::PeerConnection* const connection = core_.connections().find(id)) {
     net::log_debug(open_.contains(id) ? "lost a peer: " : "connection failed: ", why.message);
+    if (!connection->has_joined() && is_mute(*connection)) closed_mute_peer_ = who(id);
     if (!connection->has_joined())
       note_failure(*connection,
                    {why.message, is_busy ? std::optional(peer::ByeReason::kFull) : std::nullopt});
@@ -341,6 +344,23 @@ void SwarmSession::stop() {
 }
 
 // --- what people are told
+
+// The Join may share a packet with the manifest.
+bool SwarmSession::is_mute(const peer::PeerConnection& connection) const {
+  if (!connection.dialled || net::Loop::now() - connection.since < kMuteTime) return false;
+  if (!connection.has_joined()) return connection.stage == peer::PeerConnection::Stage::kOpen;
+  if (!core_.running()) return connection.early_chunks && core_.manifest_bytes() == 0;
+  const auto progress = core_.swarm().progress_of(connection.id);
+  return progress && progress->share == 1 && !progress->of_part && !core_.awaits_reads();
+}
+
+std::string SwarmSession::mute_peer() const {
+  if (core_.received_bytes() > 0 || core_.has_live_source(net::Loop::now())) return "";
+  for (const auto& [id, open] : open_)
+    if (const auto* const each = core_.connections().find(id); each != nullptr && is_mute(*each))
+      return who(id);
+  return core_.peers_met() == 0 ? closed_mute_peer_ : "";
+}
 
 void SwarmSession::note_bye(const peer::PeerConnection& from, const peer::Bye& bye) {
   std::string text = absl::StrCat(who(from.id), " ", std::string(text_of_bye(bye.reason)));

@@ -168,6 +168,9 @@ class SwarmSession final : public PeerHandler {
     return core_.running() && core_.swarm().has_unreadable_neighbour() ? unreadable_peer_ : "";
   }
   // The last failure of each address, for the person.
+  // A peer whose handshake has passed, although no data has ever arrived; or empty. That is how a
+  // path looks that drops large packets.
+  std::string mute_peer() const;
   const std::map<Endpoint, PeerFailure>& failures() const { return failures_; }
 
  private:
@@ -184,6 +187,7 @@ class SwarmSession final : public PeerHandler {
   void on_verdict(const net::Event& event, const OpenConnection& connection);
   void on_send_event(const net::Event& event, OpenConnection& connection);
 
+  bool is_mute(const peer::PeerConnection& connection) const;
   void note_bye(const peer::PeerConnection& from, const peer::Bye& bye);
   void note_failure(const peer::PeerConnection& connection, PeerFailure failure);
   void note_share(net::ConnectionId id, OpenConnection& connection);
@@ -224,6 +228,7 @@ class SwarmSession final : public PeerHandler {
   std::map<Endpoint, PeerFailure> failures_;
   std::unique_ptr<FetcherList> fetchers_;
   std::string unreadable_peer_;
+  std::string closed_mute_peer_;
   std::optional<Error> manifest_refusal_;
   std::map<std::string, Time> unreadable_;  // what was told of sources, and when it was so last
   std::uint64_t known_bytes_ = 0, repeated_bytes_ = 0;

@@ -326,6 +326,8 @@ void start_host_checks(Checkup& checkup, const DoctorContext& context,
   const Duration timeout = context.network.timeout;
   checkup.start(
       "fuse", [] { return doctor::judge_fuse(doctor::probe_fuse()); }, timeout);
+  checkup.start(
+      "subnet", [] { return doctor::judge_subnet(find_neighbour_overflow()); }, timeout);
   checkup.start("replicas", [&context] { return check_replicas(context); });
   if (context.agent) {
     checkup.start("tracker", [&context, link] {
