@@ -4,6 +4,7 @@ set(topics
   agent/agent
   agent/event_loop
   agent/grant
+  clusters/addresses
   clusters/gossip
   clusters/keys
   clusters/queries

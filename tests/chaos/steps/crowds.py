@@ -13,7 +13,7 @@ from tests.chaos.verdict import DEADLINE, EXIT_CODE, LIVENESS, check, eventually
 from tests.kit.harness import OK, UNREACHABLE
 
 CROWD = 25
-SLOTS = 18  # Tuning::max_neighbours
+SLOTS = 18  # Tuning::max_neighbours; a source has more only for a larger content, or with room on its uplink
 # A loaded machine can take five seconds to answer a crowd's handshakes. Only the latecomers need a timeout that is
 # shorter than their wait, which lasts until the source replaces a neighbour (kSettled, 10 s).
 STALL_TIMEOUT, LATECOMERS_STALL_TIMEOUT = 20, 8
@@ -57,6 +57,32 @@ def fetch_in_crowd(world, host, ports, fault, service):
     if fault != "none":
         outages.recover(world, service)
     host.run("rm", link)  # the model assumes that the disks have room
+    remove(folder)
+
+
+@step(0.2, host=HOSTS)
+def fetch_beside_slow_hosts(world, host):
+    """Rate-limited fetches, which would take four minutes, have the first places at the agent of `host`."""
+    model, client = world.model, world.ci
+    require(model.can_receive(host) and model.keys_settled())
+    folder = world.new_path(world.folder)
+    tree = {"": random.Random(folder.name).randbytes(SIZE)}
+    write_tree(folder / "source", tree)
+    link = host.succeed("seed", folder / "source").out.decode().strip()
+
+    def start(target, *flags):
+        return client.start("fetch", link, "-o", target, "--no-agent", *world.key_flags, "--json", *flags)
+
+    slow = [start(world.new_path(folder), "--down-limit", f"{SIZE // 240}B/s") for _ in range(SLOTS + 2)]
+    try:
+        eventually(lambda: all(process.out or process.code is not None for process in slow))
+        target = world.new_path(folder)
+        judge_crowd(client, {target: start(target)}, tree, has_source=True)
+    finally:
+        for process in slow:
+            process.finish(0)
+
+    host.run("rm", link)
     remove(folder)
 
 

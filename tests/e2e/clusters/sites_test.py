@@ -148,6 +148,14 @@ class Sites(Hosts):
         fetch.wait_line(fetch.err, lambda line: "behind the same NAT" in line)
         self.assertGreater(router.received(), 2 * SIZE)
 
+    def test_a_seeder_behind_nat_dials_out_after_a_visit_from_inside(self):
+        _, tracker = self.start_tracker(7000)
+        _, seeder, colleague = self.site(2, 5, 6)
+        self.link = seeder.start(BINARY, "seed", self.source, "--no-agent", "--tracker", tracker).first_line()
+        for host in (colleague, Namespace(self, self.outside, "198.51.100.3")):
+            host.run(BINARY, "fetch", self.link, "-o", host.folder / "got", "--no-agent")
+            self.assert_same(self.source, host.folder / "got")
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -22,6 +22,7 @@ class Verdicts(unittest.TestCase):
     def test_each_part_of_a_target_can_be_missed(self):
         self.assert_each_misses("slow-tracker", {"complete": 250, "gave_up": 0, "last_by_bound": 3, "accepts_per_host": 4},
                                 complete=249, gave_up=1, last_by_bound=3.1, accepts_per_host=4.1, command_failed=1)
+        self.assert_each_misses("unequal-slow", {"complete": 4, "gave_up": 0, "slow_by_bound": 1.5}, slow_by_bound=1.6)
         self.assert_each_misses("cp-logins", {"complete": 256, "gave_up": 0, "last_s": 9}, last_s=9.1)
         self.assert_each_misses("frozen-direct", {"exited_unreachable": 250, "shortest_wait_s": 30, "longest_wait_s": 150}, longest_wait_s=153)
         self.assert_each_misses("killed-direct", {"exited_unreachable": 250, "shortest_wait_s": 30, "longest_wait_s": 60},

@@ -8,6 +8,11 @@
   closed-holders           200 hosts behind firewalls fetch from 3 replicas, after the publisher has left
   slow-ROUTE               2 MiB to 250 hosts at 800 kbit/s, by tracker, direct, gossip, agents, follow, replicas or cp
   medium                   8 MiB to 120 hosts at 2000 kbit/s, by a tracker
+  unequal-10, unequal-50   4 fast hosts beside 36 or 20 that are 10 or 50 times slower; only the fast ones are timed
+  unequal-agents           the same through agents, with hosts that are 125 times slower
+  unequal-slow             as unequal-10, and the slow hosts are timed too
+  unplugged                8 MiB to 48 hosts at 4000 kbit/s, of which 14 lose all packets after a quarter of the bound
+  handshakes               0.25 MiB to 250 hosts, from a seeder at 200 kbit/s that is also the tracker
   large-1000, large-1500   2 MiB from a seeder at 8000 kbit/s that is also the tracker
   large-N-nofile           the same with a limit of 1,024 open files at the seeder
   cp-1100, cp-1500         `p2p cp` of 1 MiB, without rate limits
@@ -38,8 +43,8 @@ from tools.lab.cluster.crowd_testbed import CrowdTestbed, Settings
 from tools.lab.cluster.testbed import executable, positive, run_lab
 
 COLUMNS = {"complete": "complete", "gave_up": "gave up", "median_s": "median, s", "last_s": "last, s", "last_by_bound": "last/bound",
-           "source_copies": "source copies", "source_accepts": "accepts", "cpu_idle": "CPU idle", "log_lines_per_host": "log lines/host",
-           "shortest_wait_s": "shortest wait, s", "longest_wait_s": "longest wait, s"}
+           "slow_by_bound": "slow/bound", "source_copies": "source copies", "source_accepts": "accepts", "cpu_idle": "CPU idle",
+           "log_lines_per_host": "log lines/host", "shortest_wait_s": "shortest wait, s", "longest_wait_s": "longest wait, s"}
 
 
 def trials(row: Row, options: argparse.Namespace) -> dict[str, Trial]:

@@ -64,9 +64,20 @@ class CrowdNetwork(NatNetwork):
 
     def sent_bytes(self, host: str) -> int:
         """Counted after the host's token bucket. Unlike counters(), this does not read every link."""
+        return self._device_counters(host)[8]
+
+    def received_bytes(self, host: str) -> int:
+        return self._device_counters(host)[0]
+
+    def unplug(self, hosts: Sequence[str]) -> None:
+        """The router drops their packets in both directions, and sends no ICMP error."""
+        with network.inside(self.namespace(network.SWITCH)):
+            batch("ip", [f"rule add {end} {self.address(host)} blackhole" for host in hosts for end in ("from", "to")])
+
+    def _device_counters(self, host: str) -> list[int]:
         with network.inside(self.namespace(host)):
             table = pathlib.Path("/proc/thread-self/net/dev").read_text()
-        return int(table.partition("eth0:")[2].split()[8])
+        return [int(field) for field in table.partition("eth0:")[2].split()[:16]]
 
     def accepted_connections(self, host: str) -> int:
         with network.inside(self.namespace(host)):

@@ -128,11 +128,14 @@ class Crowd(Deployment):
             flags = [*flags, "--json", "--stall-timeout", f"{row.stall_timeout_s:g}s"]
         for host in self._bed.hosts:
             self._start(host, host, "fetch", "-", *flags)
-        time.sleep(1 + row.hosts / FETCH_STARTS_PER_S)
+        time.sleep(1 + len(self._bed.hosts) / FETCH_STARTS_PER_S)
 
 
 def begin_fetches(bed: CrowdTestbed, link: str) -> Transfer:
-    for host in bed.hosts:
+    for host in bed.slow:
+        bed.send_line(host, link)
+    time.sleep(bed.row.head_start_s)
+    for host in bed.hosts[len(bed.slow):]:
         bed.send_line(host, link)
     return Transfer(lambda host: bed.home(host) / FILE_NAME)
 

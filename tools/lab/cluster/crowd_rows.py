@@ -46,6 +46,11 @@ class Row:
     fault: signal.Signals | None = None  # sent to the source when it has sent half a copy
     stall_timeout_s: float = DEFAULT_STALL_TIMEOUT_S  # passed only in the rows with a fault
     login_s: float = 0.3  # of the stand-in for ssh, in the route cp
+    slow_hosts: int = 0  # beside `hosts`; a run ends without them, unless it has max_slow_times_bound
+    slow_kbit: int = 0
+    head_start_s: float = 0  # of the slow hosts
+    unplugged_hosts: int = 0  # beside `hosts`; those that have received most lose all packets after a quarter of the bound
+    max_slow_times_bound: float | None = None
     max_seconds: float | None = None
     max_times_bound: float | None = None
     max_accepts_per_host: float | None = None
@@ -65,13 +70,22 @@ class Row:
         """Far above the target, so that a miss still has figures."""
         if self.fault:
             return self.bound_s + 3 * self.stall_timeout_s + 150
-        return self.bound_s * (6 if self.inbound is Inbound.OPEN else 2) + 60 + self.hosts / 5
+        bound_s = self.slow_bound_s if self.max_slow_times_bound else self.bound_s
+        return bound_s * (6 if self.inbound is Inbound.OPEN else 2) + 60 + self.hosts / 5
+
+    @property
+    def slow_bound_s(self) -> float:
+        return self.size * 8 / 1000 / self.slow_kbit
 
     def __str__(self) -> str:
         links, source_link = (f"at {kbit} kbit/s" if kbit else "without a rate limit" for kbit in (self.host_kbit, self.source_kbit))
         parts = [f"{self.route}, {self.hosts} {self.inbound} hosts {links}", f"{self.mib:g} MiB", f"source {source_link}"]
         if self.route is Route.CP:
             parts.append(f"logins of {self.login_s:g} s")
+        if self.slow_hosts:
+            parts.append(f"{self.slow_hosts} more at {self.slow_kbit} kbit/s that start {self.head_start_s:g} s earlier")
+        if self.unplugged_hosts:
+            parts.append(f"{self.unplugged_hosts} more that are unplugged")
         if self.source_files:
             parts.append(f"with {self.source_files} open files")
         if self.fault:
@@ -91,6 +105,8 @@ class Row:
             parts.append(f"within {self.max_seconds:g} s")
         if self.max_times_bound:
             parts.append(f"within {self.max_times_bound:g} times the bound")
+        if self.max_slow_times_bound:
+            parts.append(f"the slow hosts within {self.max_slow_times_bound:g} times theirs")
         if self.max_accepts_per_host:
             parts.append(f"the source accepts at most {self.max_accepts_per_host:g} connections for each host")
         return ", ".join(parts)
@@ -111,6 +127,8 @@ class Row:
             yield f"{figures['last_s']:.1f} s"
         if self.max_times_bound and figures["last_by_bound"] > self.max_times_bound:
             yield f"{figures['last_by_bound']:.2f} times the bound"
+        if self.max_slow_times_bound and figures["slow_by_bound"] > self.max_slow_times_bound:
+            yield f"the slow hosts took {figures['slow_by_bound']:.2f} times their bound"
         if self.max_accepts_per_host and figures["accepts_per_host"] > self.max_accepts_per_host:
             yield f"{figures['accepts_per_host']:.1f} connections for each host"
 
@@ -146,6 +164,12 @@ ROWS = {
     **{f"slow-{route}": dataclasses.replace(_slow(route), max_times_bound=3, max_accepts_per_host=4) for route in (Route.TRACKER, Route.DIRECT)},
     **{f"slow-{route}": _slow(route) for route in (Route.GOSSIP, Route.AGENTS, Route.FOLLOW, Route.REPLICAS, Route.CP)},
     "medium": Row(Route.TRACKER, 120, 8, 2000, 2000, max_times_bound=1.65),
+    "unequal-10": Row(Route.TRACKER, 4, 16, 10_000, 10_000, slow_hosts=36, slow_kbit=1000, head_start_s=3, max_times_bound=1.5),
+    "unequal-50": Row(Route.TRACKER, 4, 128, 100_000, 100_000, slow_hosts=20, slow_kbit=2000, max_times_bound=1.5),
+    "unequal-agents": Row(Route.AGENTS, 4, 32, 50_000, 50_000, slow_hosts=20, slow_kbit=400, head_start_s=5, max_times_bound=2),
+    "unequal-slow": Row(Route.TRACKER, 4, 8, 20_000, 20_000, slow_hosts=36, slow_kbit=2000, max_slow_times_bound=1.5),
+    "unplugged": Row(Route.TRACKER, 34, 8, 4000, 4000, unplugged_hosts=14, max_times_bound=1.8),
+    "handshakes": Row(Route.DIRECT, 250, 0.25, None, 200),
     "large-1000": _large(1000),
     "large-1500": _large(1500),
     "large-1000-nofile": _large(1000, 1024),

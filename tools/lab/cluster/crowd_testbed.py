@@ -43,16 +43,19 @@ class CrowdTestbed(HomeTestbed):
 
     def __init__(self, row: Row, settings: Settings, logs: pathlib.Path | None) -> None:
         self.row, self._is_verbose = row, settings.is_verbose
-        self.hosts = [f"host-{number + 1}" for number in range(row.hosts)]
+        self.hosts = [f"host-{number + 1}" for number in range(row.hosts + row.slow_hosts + row.unplugged_hosts)]
+        self.slow = self.hosts[:row.slow_hosts]
+        self._unplugged: list[str] = []
         self.holders = [f"holder-{number + 1}" for number in range(HOLDERS)] if row.route is Route.HOLDERS else []
         self._senders = self.holders or [SOURCE]
-        if row.size * (row.hosts + 1) * (2 if row.route is Route.AGENTS else 1) > shutil.disk_usage(settings.folder).free:
+        if row.size * (len(self.hosts) + 1) * (2 if row.route is Route.AGENTS else 1) > shutil.disk_usage(settings.folder).free:
             raise Failed(f"{settings.folder} has no room for the copies of {row.hosts} hosts; pass --folder")
 
         sites = {f"gateway-of-{host}": [host] for host in self.hosts} if row.inbound is Inbound.NAT else {}
         kbit: dict[str, int | None] = {TRACKER: None}
         kbit |= {host: row.source_kbit for host in [SOURCE, *self.holders]}
         kbit |= {host: row.host_kbit for host in sites or self.hosts}
+        kbit |= dict.fromkeys(self.slow, row.slow_kbit)
         firewalled = self.hosts if row.inbound is Inbound.FIREWALL else []
         super().__init__(CrowdNetwork(kbit, firewalled, sites, settings.congestion), settings.folder, logs)
         self.original = self.home(SOURCE) / "release" / FILE_NAME
@@ -88,13 +91,16 @@ class CrowdTestbed(HomeTestbed):
         else:
             times, outcome = self._watch_copies(began, transfer), {}
         used = {key: value - before[key] for key, value in self._counters().items()}
-        seconds = list(times.values()) or [time.monotonic() - began]
+        timed = [host for host in self.hosts if host not in (*self.slow, *self._unplugged)]
+        seconds = [times[host] - self.row.head_start_s for host in timed if host in times] or [time.monotonic() - began]
+        if self.row.max_slow_times_bound:
+            outcome["slow_by_bound"] = max(times.get(host, self.row.timeout_s) for host in self.slow) / self.row.slow_bound_s
 
-        complete = [host for host in self.hosts if transfer.copy_of(host).exists()]
-        for host in complete:
-            if not filecmp.cmp(transfer.copy_of(host), self.original, shallow=False):
+        complete = [host for host in timed if transfer.copy_of(host).exists()]
+        for host in self.hosts:
+            if transfer.copy_of(host).exists() and not filecmp.cmp(transfer.copy_of(host), self.original, shallow=False):
                 raise Failed(f"the copy of {host} differs from the original")
-        gave_up = {host for host in self.hosts if self._exit_code(host) or transfer.has_failed(host)}
+        gave_up = {host for host in self.hosts if self._exit_code(host) or transfer.has_failed(host)} - set(self._unplugged)
         if transfer.command:
             eventually(lambda: self._exit_code(transfer.command) is not None, COMMAND_END_S if len(complete) == len(self.hosts) else 0, POLL_S)
             outcome["command_failed"] = int(self._exit_code(transfer.command) != 0)
@@ -115,7 +121,12 @@ class CrowdTestbed(HomeTestbed):
     def _watch_copies(self, began: float, transfer: Transfer) -> dict[str, float]:
         """Returns the seconds until each host was complete."""
         times: dict[str, float] = {}
-        pending = {host: transfer.copy_of(host) for host in self.hosts}
+        pending = {host: transfer.copy_of(host) for host in self.hosts if host not in self.slow or self.row.max_slow_times_bound}
+        if self.row.unplugged_hosts:
+            time.sleep(self.row.bound_s / 4)
+            self._unplugged = sorted(self.hosts, key=self.network.received_bytes)[-self.row.unplugged_hosts:]
+            self.network.unplug(self._unplugged)
+            pending = {host: copy for host, copy in pending.items() if host not in self._unplugged}
         while pending and time.monotonic() - began < self.row.timeout_s:
             time.sleep(POLL_S)
             has_command_ended = self._exit_code(transfer.command) is not None
