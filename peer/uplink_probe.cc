@@ -17,6 +17,7 @@ void UplinkProbe::on_sent(const Observation& seen, Time now) {
     round_.sends += 1;
     round_.flows += seen.flows;
     round_.is_short_of_slots &= seen.is_short_of_slots;
+    round_.lacks_demand &= seen.lacks_demand;
     const Duration length = now - round_.since;
     if (round_.sends < std::max(seen.flows, kMinSendsOfRound) || length < tuning_.min_probe_period)
       return;
@@ -38,7 +39,8 @@ void UplinkProbe::end_round(double rate, double flows) {
     slots_ = proven_slots_;
     best_rate_ = std::max(rate, last_rate_);
   }
-  const bool has_room = has_gained_ || rate * tuning_.slow_ratio < best_rate_;
+  const bool has_room =
+      has_gained_ || round_.lacks_demand || rate * tuning_.slow_ratio < best_rate_;
   rounds_with_room_ = has_room ? rounds_with_room_ + 1 : 0;
 
   short_rounds_ = round_.is_short_of_slots && !has_more_flows ? short_rounds_ + 1 : 0;

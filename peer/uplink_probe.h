@@ -19,6 +19,7 @@ class UplinkProbe {
     std::uint64_t sent_bytes = 0;    // confirmed, in all
     std::uint32_t flows = 1;         // neighbours that were being sent to
     bool is_short_of_slots = false;  // another one waits
+    bool lacks_demand = false;       // most neighbours have requested nothing
   };
 
   explicit UplinkProbe(const Tuning& tuning) : tuning_(tuning) {}
@@ -35,8 +36,8 @@ class UplinkProbe {
   struct Round {
     Time since = kNever;
     std::uint64_t first_byte = 0;
-    std::uint32_t sends = 0, flows = 0;  // the flows are summed over the sends
-    bool is_short_of_slots = true;       // throughout
+    std::uint32_t sends = 0, flows = 0;                  // the flows are summed over the sends
+    bool is_short_of_slots = true, lacks_demand = true;  // throughout
   };
 
   void end_round(double rate, double flows);

@@ -143,15 +143,19 @@ void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>&
 
   queue_.paces().on_confirmed(pace, static_cast<double>(bytes) / state_.layout.usual_length(), now);
   std::uint32_t flows = 1;
+  std::size_t asking = 0;
   for (const auto& each : state_.neighbours.all()) {
     UploadClient& other = each->uploads;
+    asking += !other.queue.empty() || !other.sends.empty();
     // Without a send in progress, a neighbour that has never confirmed a chunk may only be silent.
     const bool is_known = !other.sends.empty() || other.pace.last != Duration{};
     if (each->peer == neighbour.peer || other.pace.under_way.empty() || !is_known) continue;
     queue_.paces().compare(pace, other.pace, now);
     flows += each->use == ConnectionUse::kFirst && !other.sends.empty();
   }
-  probe_.on_sent({confirmed_bytes_ += bytes, flows, queue_.is_short_of_slots(now)}, now);
+  const bool is_short = queue_.is_short_of_slots(now);
+  const bool lacks_demand = !is_short && 2 * asking < state_.neighbours.fetchers();
+  probe_.on_sent({confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
 
   if (is_source() && pace.is_fast() && !std::exchange(neighbour.is_introduced, true))
     state_.actions.emplace_back(FoundFast{neighbour.connection});
