@@ -15,7 +15,6 @@ constexpr int kLeadMeanParts = 4, kSlowMeanParts = 8;
 
 }  // namespace
 
-// A reader that keeps no chunks confirms none.
 void Pace::on_started(ChunkIndex chunk, Time now) {
   if (under_way.size() == kMaxQueuedRequests) under_way.clear();
   if (under_way.empty()) {

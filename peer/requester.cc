@@ -7,6 +7,9 @@
 namespace p2p::peer {
 namespace {
 
+// For each Tuning::rate_interval.
+constexpr float kForgiveness = 0.9F;
+
 bool may_ask(const Neighbour& neighbour, Time now) {
   return neighbour.ready && neighbour.use <= ConnectionUse::kDialledExtra &&
          neighbour.not_before <= now && neighbour.asks.size() < kMaxQueuedRequests;
@@ -225,11 +228,16 @@ bool Requester::Avoidance::covers(const Neighbour& neighbour, Time now) const {
   return avoids_unknown || !neighbour.asks.empty();  // one request measures it
 }
 
-// Such requests would keep a thin uplink full for many seconds.
-void Requester::withdraw_from_avoided(Time now) {
+// Beside a source with room, it withdraws requests that would keep a thin uplink full for seconds.
+void Requester::review_avoided(Time now) {
   const Avoidance avoided = avoidance(now);
-  if (!avoided.has_room) return;
   for (const auto& neighbour : state_.neighbours.all()) {
+    if (!avoided.has_room) {
+      // The source may need the help, and one stall must not rule a neighbour out for good.
+      if (neighbour->asks.empty() && neighbour->interval > avoided.interval)
+        neighbour->interval *= kForgiveness;
+      continue;
+    }
     if (neighbour->role != Role::kFetcher || interval_of(*neighbour, now) <= avoided.interval)
       continue;
     neighbour->interval = static_cast<float>(interval_of(*neighbour, now));
@@ -438,7 +446,7 @@ void Requester::make_way(Time now) {
 void Requester::on_timeout(Time now) {
   if (state_.completed) return;
   window_.on_time(now);
-  if (!has_local_) withdraw_from_avoided(now);
+  if (!has_local_) review_avoided(now);
   state_.wake_by(now + tuning_.rate_interval);
 }
 

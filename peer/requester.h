@@ -64,7 +64,7 @@ class Requester {
   };
 
   Avoidance avoidance(Time now) const;
-  void withdraw_from_avoided(Time now);
+  void review_avoided(Time now);
   Neighbour* least_loaded(bool overdue_too, Time now);
   Neighbour* other_source(const Neighbour& first, ChunkIndex chunk, Time now) const;
   std::optional<ChunkIndex> pick(Neighbour& neighbour);

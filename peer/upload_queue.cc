@@ -9,6 +9,8 @@
 namespace p2p::peer {
 namespace {
 
+constexpr std::uint32_t kMaxUnconfirmed = 8;
+
 auto find_send(UploadClient& client, ChunkIndex chunk) {
   return std::ranges::find(client.sends, chunk, &UploadClient::Send::chunk);
 }
@@ -190,11 +192,14 @@ bool UploadQueue::has_space_for(const UploadClient& client, const Space& space, 
   if (client.pace.skips_line() && client.sends.empty() &&
       (client.pace.is_fast() || client.pace.under_way.empty()))
     return true;
-  if (!space.is_contested || client.pace.is_fast()) return space.has_slot;
+  if (!space.is_contested || client.pace.is_fast() || client.priority == Priority::kBlocked)
+    return space.has_slot;
   if (client.pace.is_slow()) return client.sends.empty() && now >= paces_.slow_turn_at();
   if (!paces_.are_most_slow()) return space.has_slot;
   // One chunk tells whether it is slow too.
-  return space.has_slot && client.pace.under_way.empty() && (client.turn > 0 || trial_slots_ == 0);
+  const bool is_on_trial =
+      !client.pace.under_way.empty() && now - client.pace.since < tuning_.contest_time;
+  return space.has_slot && !is_on_trial && (client.turn > 0 || trial_slots_ == 0);
 }
 
 bool UploadQueue::is_short_of_slots(Time now) const {
@@ -276,7 +281,11 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Admit& admi
 void UploadQueue::begin_send(const Choice& choice, ChunkIndex chunk, Time now) {
   UploadClient& client = *choice.client;
   untried_ -= client.turn == 0 && !client.queue.empty();
-  client.pace.on_started(chunk, now);
+  // A reader that keeps no chunks confirms none, so it cannot be measured.
+  if (client.got > client.held + kMaxUnconfirmed)
+    paces_.forget(client.pace);
+  else
+    client.pace.on_started(chunk, now);
   if (client.pace.is_slow() && paces_.is_contested(now)) paces_.on_slow_turn(now);
   client.turn = ++turns_;
   client.waits_since = now;

@@ -129,3 +129,27 @@ TEST_CASE("Uploader: background requests of one content get fewer slots, but som
   CHECK(background.uploads.got >= 8);
   CHECK(background.uploads.got <= 10);
 }
+
+TEST_CASE(
+    "Uploader: a reader that confirms no chunks is not held to the share of slow neighbours") {
+  Scheduler scheduler;
+  SwarmParts content(scheduler, 1, Bitfield(400, true), steady_config(2));
+  Neighbour &fetcher = content.join(1, Bitfield(400)), &reader = content.join(2, Bitfield(400));
+  Time now{};
+  for (int i = 0; i < 300; ++i) {
+    for (Neighbour* each : {&fetcher, &reader})
+      if (each->uploads.queue.empty()) content.uploader.on_request(*each, kAnyChunk, now);
+    content.uploader.update(now);
+    now += std::chrono::milliseconds(50);
+    for (Neighbour* each : {&fetcher, &reader}) {
+      if (each->uploads.sends.empty()) continue;
+      const ChunkIndex chunk = each->uploads.sends.front().chunk;
+      content.uploader.on_send_ended(*each, chunk, Uploader::Outcome::kSent, now);
+      if (each == &reader) continue;
+      content.state.neighbours.add_chunk(fetcher, chunk);
+      content.uploader.on_have(fetcher, {chunk}, now);
+    }
+  }
+  CHECK(fetcher.uploads.got == 300);
+  CHECK(reader.uploads.got > 240);
+}
