@@ -20,6 +20,9 @@ class Addresses(Hosts):
         self.target = self.second.folder / "got"
 
     def start_seeder(self, *flags):
+        """The kernel reports a new link's carrier up to a second late, and a link names only addresses that have one."""
+        for host in (self.first, self.second):
+            wait_until(lambda host=host: all("UP" in line.split() for line in host.shell("ip -br link show type veth").splitlines()), "links are up")
         self.seeder = self.first.start(BINARY, "seed", self.source, "--no-agent", "--verbose", *flags)
         self.link = self.seeder.first_line()
 
