@@ -302,7 +302,7 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
                                 " connections for trackers and members are in use"));
 
   // An owner lists this host at the source address of the connection.
-  std::ranges::stable_partition(*found, [this](const Endpoint& each) {
+  std::stable_partition(found->begin(), found->end(), [this](const Endpoint& each) {
     return !is_other_family(each.address, transport_.local());
   });
   const Endpoint& resolved = (*found)[(attempt - 1) % found->size()];

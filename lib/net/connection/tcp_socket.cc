@@ -10,6 +10,7 @@
 #include "net/connection/connection_limits.h"
 #include "net/loop.h"
 #include "net/sockets/address.h"
+#include "os/rooted.h"
 
 namespace p2p::net {
 namespace {

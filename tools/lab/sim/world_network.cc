@@ -98,7 +98,7 @@ void World::on_vanish() {
       victims.push_back(i);
   }
   random_.fork("vanish").shuffle(victims);
-  std::ranges::stable_partition(victims, [&](HostIndex host) {
+  std::stable_partition(victims.begin(), victims.end(), [&](HostIndex host) {
     return std::ranges::any_of(running_sessions(host), [&](SessionIndex session) {
       return std::ranges::any_of(sessions_[session].core->ends,
                                  [&](EndIndex end) { return host_at(end ^ 1).report.seeder; });
