@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 namespace p2p::peer {
 namespace {
@@ -22,22 +23,24 @@ void UplinkProbe::on_sent(const Observation& seen, Time now) {
     if (round_.sends < std::max(seen.flows, kMinSendsOfRound) || length < tuning_.min_probe_period)
       return;
 
-    end_round(static_cast<double>(seen.sent_bytes - round_.first_byte) / to_seconds(length),
+    const std::uint64_t bytes = std::min(seen.sent_bytes - round_.sent_before,
+                                         seen.confirmed_bytes - round_.confirmed_before);
+    end_round(static_cast<double>(bytes) / to_seconds(length),
               static_cast<double>(round_.flows) / round_.sends);
   }
-  round_ = {now, seen.sent_bytes};
+  round_ = {now, seen.sent_bytes, seen.confirmed_bytes};
 }
 
 void UplinkProbe::end_round(double rate, double flows) {
   const bool has_more_flows = last_flows_ > 0 && flows >= tuning_.uplink_gain * last_flows_;
-  if (has_more_flows) has_gained_ = rate >= tuning_.uplink_gain * last_rate_;
+  if (has_more_flows) has_gained_ = rate >= tuning_.uplink_gain * best_rate_;
   if (has_more_flows && has_gained_) {
     proven_slots_ = slots_;
   } else if (has_more_flows) {
-    if (slots_ != proven_slots_)
+    if (std::exchange(slots_, proven_slots_) != proven_slots_) {
       rounds_per_trial_ = std::min(4 * rounds_per_trial_, kMaxRoundsPerTrial);
-    slots_ = proven_slots_;
-    best_rate_ = std::max(rate, last_rate_);
+      best_rate_ = std::max(rate, last_rate_);
+    }
   }
   const bool has_room =
       has_gained_ || round_.lacks_demand || rate * tuning_.slow_ratio < best_rate_;

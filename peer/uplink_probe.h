@@ -16,7 +16,8 @@ namespace p2p::peer {
 class UplinkProbe {
  public:
   struct Observation {
-    std::uint64_t sent_bytes = 0;    // confirmed, in all
+    // In all. Buffers distort the first, and Haves that come together the second.
+    std::uint64_t sent_bytes = 0, confirmed_bytes = 0;
     std::uint32_t flows = 1;         // neighbours that were being sent to
     bool is_short_of_slots = false;  // another one waits
     bool lacks_demand = false;       // most neighbours have requested nothing
@@ -35,7 +36,7 @@ class UplinkProbe {
  private:
   struct Round {
     Time since = kNever;
-    std::uint64_t first_byte = 0;
+    std::uint64_t sent_before = 0, confirmed_before = 0;
     std::uint32_t sends = 0, flows = 0;                  // the flows are summed over the sends
     bool is_short_of_slots = true, lacks_demand = true;  // throughout
   };

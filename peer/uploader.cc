@@ -155,7 +155,8 @@ void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>&
   }
   const bool is_short = queue_.is_short_of_slots(now);
   const bool lacks_demand = !is_short && 2 * asking < state_.neighbours.fetchers();
-  probe_.on_sent({confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
+  probe_.on_sent(
+      {state_.stats.sent_bytes, confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
 
   if (is_source() && pace.is_fast() && !std::exchange(neighbour.is_introduced, true))
     state_.actions.emplace_back(FoundFast{neighbour.connection});

@@ -37,7 +37,7 @@ UplinkProbe probe_of(double uplink_rate) {
   for (std::uint64_t sends = 1; sends < 1000; ++sends) {
     const std::uint32_t flows = std::clamp(probe.slots(), 12U, kNeighbours);
     now += from_seconds(kChunkBytes / std::min(uplink_rate, flows * 1e6));
-    probe.on_sent({sends * kChunkBytes, flows, flows < kNeighbours}, now);
+    probe.on_sent({sends * kChunkBytes, sends * kChunkBytes, flows, flows < kNeighbours}, now);
   }
   return probe;
 }
