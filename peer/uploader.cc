@@ -14,10 +14,17 @@ constexpr std::uint32_t kMaxUnreported = 32;
 constexpr int kMaxSlowReaders = 8;
 // A new request waits behind at most about this many requests for other contents.
 constexpr std::uint32_t kMaxLoadOfOthers = 20;
+// The search for fast neighbours and for room costs a crowd of equals about ten chunk times. A
+// content of up to this many chunks cannot afford that.
+constexpr ChunkIndex kMaxChunksWithoutSearch = 128;
 // A smaller lead, in chunks, may be chance.
 constexpr std::uint32_t kMinLead = 16;
 // A neighbour has at least this long to get a chunk from other peers.
 constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
+
+ChunkIndex chunks_for_search(const SwarmState& state) {
+  return state.have.size() > kMaxChunksWithoutSearch ? state.have.size() : 0;
+}
 
 }  // namespace
 
@@ -155,8 +162,9 @@ void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>&
   }
   const bool is_short = queue_.is_short_of_slots(now);
   const bool lacks_demand = !is_short && 2 * asking < state_.neighbours.fetchers();
-  probe_.on_sent(
-      {state_.stats.sent_bytes, confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
+  if (chunks_for_search(state_) > 0)
+    probe_.on_sent(
+        {state_.stats.sent_bytes, confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
 
   if (is_source() && pace.is_fast() && !std::exchange(neighbour.is_introduced, true))
     state_.actions.emplace_back(FoundFast{neighbour.connection});
@@ -191,10 +199,10 @@ void Uploader::update(Time now) {
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   queue_.set_extra_slots(kChunksPerExtra * state_.neighbours.count(ConnectionUse::kAcceptedExtra));
   queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
-  queue_.set_trial_slots(is_shared
-                             ? 0
-                             : std::min(state_.have.size() / state_.tuning.chunks_per_trial_slot,
-                                        queue_.most_slots()));
+  queue_.set_trial_slots(
+      is_shared ? 0
+                : std::min(chunks_for_search(state_) / state_.tuning.chunks_per_trial_slot,
+                           queue_.most_slots()));
   update_rank();
   claim_.begin(rank_, now);
   if (is_shared)
@@ -292,7 +300,7 @@ std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
 std::size_t Uploader::places() const {
   const Tuning& tuning = state_.tuning;
   const std::size_t for_search =
-      is_source() && !claim_.is_shared() ? state_.have.size() / tuning.chunks_per_place : 0;
+      is_source() && !claim_.is_shared() ? chunks_for_search(state_) / tuning.chunks_per_place : 0;
   const std::size_t most = std::max(tuning.most_places, tuning.max_neighbours);
   if (has_room()) return most;
   return std::min(tuning.max_neighbours + for_search + queue_.paces().slow(), most);

@@ -44,7 +44,9 @@ Run run(const Scenario& scenario, Duration limit = minutes(10)) {
 // The text of Broken; empty where nothing is.
 std::string broken(const Scenario& scenario, Duration limit) {
   try {
-    World(scenario).run(limit);
+    World world(scenario);
+    world.check_waits();
+    world.run(limit);
   } catch (const Broken& what) {
     return what.what();
   }

@@ -228,7 +228,7 @@ void World::completed(SessionIndex index) {
   if (!has_all_it_wants(index)) broken(index, "it says that it is complete, and is not");
   if (session.report.completed != kNever) return;
   session.report.completed = now_;
-  if (scenario_.is_calm()) check_wait(index);
+  if (checks_waits_) check_wait(index);
   end_reading(index);
   refresh_announcer(index);
   if (--hosts_[session.host].unfinished == 0) on_host_complete(session.host);
