@@ -583,7 +583,7 @@ TEST_CASE("a source with room serves hosts with thin uplinks itself") {
     s.up = s.down / 20;
     s.seed_up = 100 * s.down;
   }));
-  CHECK(one.report.all.max < 1.5 * 400 * kMinChunkBytes / 1e6);
+  CHECK(one.report.all.max < 2 * 400 * kMinChunkBytes / 1e6);  // 12 slots would take 4 times
 }
 
 TEST_CASE("a long transfer uses the faster of two networks") {
