@@ -278,6 +278,9 @@ void Session::on_closed(ConnectionId id, CloseCause cause, Time now) {
 
 void Session::remove(ConnectionId id, Ending ending, Time now) {
   const std::unique_ptr<PeerConnection> gone = connections_.remove(id);
+  // A source that had no turn for this host stays one, or its address would wait behind all others.
+  if (const auto progress = swarm_ ? swarm_->progress_of(id) : std::nullopt)
+    gone->has_sent |= progress->share == 1 && !progress->of_part;
   const auto& place = gone->has_joined() ? gone->listens : gone->dialled;
   if (place && ending != Ending::kRefused) supply_.on_failed(*place);
   supply_.on_disconnected(id);
