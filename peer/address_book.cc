@@ -18,15 +18,6 @@ const Address* AddressBook::find(const Endpoint& endpoint) const {
   return found == by_endpoint_.end() ? nullptr : &addresses_[found->second];
 }
 
-Endpoint AddressBook::path_to(const PeerConnection& neighbour, unsigned turn) const {
-  std::vector<Endpoint> paths;
-  for (const Address& address : addresses_)
-    if (address.peer == neighbour.remote.peer && address.endpoint != neighbour.listens)
-      paths.push_back(address.endpoint);
-  paths.push_back(*neighbour.listens);
-  return paths[turn % paths.size()];
-}
-
 bool AddressBook::has_untried_source() const {
   return std::ranges::any_of(addresses_, [](const Address& address) {
     return address.may_be_source && !address.lasting && address.failures == 0 && !address.peer;

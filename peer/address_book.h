@@ -84,9 +84,6 @@ class AddressBook {
   void ban(const PeerId& peer);
 
   const Address* find(const Endpoint& endpoint) const;
-  // The addresses at which a listening neighbour has responded, by turns. That of its connection
-  // comes last.
-  Endpoint path_to(const PeerConnection& neighbour, unsigned turn) const;
   // A source is listed, and no dial to it has ended yet.
   bool has_untried_source() const;
   const std::vector<Address>& all() const { return addresses_; }

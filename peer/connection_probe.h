@@ -16,7 +16,7 @@ namespace p2p::peer {
 
 // For all peers of a download together, their first connections included.
 inline constexpr unsigned kMaxProbedConnections = 16;
-// With more neighbours a swarm has enough connections, and neither dials nor admits extra ones.
+// With more neighbours a swarm has enough connections, and needs no more on the same paths.
 inline constexpr unsigned kMaxProbedPeers = 4;
 
 class ConnectionProbe {
@@ -32,8 +32,6 @@ class ConnectionProbe {
 
   void update(const Observation& seen, Time now);
   unsigned wanted() const { return wanted_; }
-  // A second connection is on trial.
-  bool is_first_trial() const { return proven_ == 1 && wanted_ > 1; }
 
  private:
   struct Period {

@@ -42,6 +42,7 @@ struct PeerConnection {
   Remote remote = {};
   std::optional<Endpoint> dialled = {};  // not set for an extra connection
   std::optional<Endpoint> listens = {};
+  std::vector<Endpoint> other_addresses = {};  // by its Join
   std::string zone = {};
   Time since = {};          // its dial, and later its Join
   Duration dial_time = {};  // up to its Join

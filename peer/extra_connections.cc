@@ -20,12 +20,11 @@ ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation 
   seen.is_changing = std::ranges::any_of(extras_, [](const auto& each) {
     return each.second.state == State::kDialling || each.second.state == State::kRetired;
   });
-  const bool was_first_trial = probe_.is_first_trial();
   probe_.update(seen, now);
   Changes changes;
-  if (probe_.wanted() == 1 && extras_.empty()) return changes;
+  const auto is_open = [](const auto& each) { return each.second.state == State::kOpen; };
+  if (probe_.wanted() == 1 && std::ranges::none_of(extras_, is_open)) return changes;
   for (auto& [first, peer] : peers_) {
-    peer.failed_paths += was_first_trial && probe_.wanted() == 1;
     unsigned count = 1;
     for (auto& [id, extra] : extras_) {
       if (extra.first != first || extra.state > State::kOpen) continue;
@@ -35,14 +34,13 @@ ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation 
     }
     const bool may_dial =
         peer.listens && now >= peer.not_before && now < peer.last_data + kExtraActivity;
-    for (; count < probe_.wanted() && may_dial; ++count)
-      changes.dials.emplace_back(first, peer.failed_paths);
+    for (; count < probe_.wanted() && may_dial; ++count) changes.dials.push_back({first});
   }
   return changes;
 }
 
-void ExtraConnections::on_dialled(ConnectionId first, ConnectionId extra) {
-  extras_.emplace(extra, Extra{first, State::kDialling});
+void ExtraConnections::on_dialled(ConnectionId first, ConnectionId extra, bool is_path) {
+  extras_.emplace(extra, Extra{first, is_path ? State::kPath : State::kDialling});
 }
 
 bool ExtraConnections::on_joined(ConnectionId extra, const PeerId& peer) {
@@ -50,23 +48,23 @@ bool ExtraConnections::on_joined(ConnectionId extra, const PeerId& peer) {
       std::ranges::find_if(peers_, [&](const auto& each) { return each.second.id == peer; });
   if (first == peers_.end()) return false;
   if (const auto dialled = extras_.find(extra); dialled != extras_.end()) {
-    dialled->second.state = State::kOpen;
+    if (dialled->second.state == State::kDialling) dialled->second.state = State::kOpen;
     return dialled->second.first == first->first;
   }
   const auto accepted = std::ranges::count_if(extras_, [&](const auto& each) {
     return each.second.first == first->first && each.second.state == State::kAccepted;
   });
-  if (peers_.size() > kMaxProbedPeers || accepted + 1 >= kMaxProbedConnections) return false;
+  const std::size_t most =
+      peers_.size() > kMaxProbedPeers ? kMaxAddressesInJoin : kMaxProbedConnections;
+  if (static_cast<std::size_t>(accepted) + 1 >= most) return false;
   extras_.emplace(extra, Extra{first->first, State::kAccepted});
   return true;
 }
 
 std::vector<ConnectionId> ExtraConnections::on_closed(ConnectionId connection, Time now) {
   if (const auto extra = extras_.extract(connection); extra && extra.mapped().state <= State::kOpen)
-    if (const auto peer = peers_.find(extra.mapped().first); peer != peers_.end()) {
+    if (const auto peer = peers_.find(extra.mapped().first); peer != peers_.end())
       peer->second.not_before = now + kExtraRedialPause;
-      peer->second.failed_paths += 1;
-    }
   peers_.erase(connection);
   std::vector<ConnectionId> orphans;
   for (const auto& [id, extra] : extras_)

@@ -3,7 +3,7 @@
 //
 // Each is a whole connection, with its own keys and worker thread, and the Swarm treats it as one
 // more neighbour. Only the side that dialled it requests chunks on it. It takes no neighbour's
-// place. It tries the peer's addresses in turn, and so finds a faster network.
+// place. ConnectionProbe sets their number, and PathSearch adds those to other addresses.
 //
 // Order of calls: on_neighbour() for each first connection. update() as for ConnectionProbe; it
 // returns the changes to make, and on_dialled() follows for each dial. on_closed() ends any of
@@ -27,8 +27,11 @@ inline constexpr Duration kExtraActivity = std::chrono::seconds(1);
 class ExtraConnections {
  public:
   struct Changes {
-    // The peer's first connection, and the number of its addresses that have not paid.
-    std::vector<std::pair<ConnectionId, unsigned>> dials;
+    struct Dial {
+      ConnectionId first;
+      std::optional<Endpoint> path = {};  // set by PathSearch
+    };
+    std::vector<Dial> dials;
     std::vector<ConnectionId> retired;  // see Swarm::retire()
   };
 
@@ -38,7 +41,7 @@ class ExtraConnections {
   void on_data(ConnectionId connection, Time now);
   // The limit and the threads of `seen` are those for all peers together.
   Changes update(ConnectionProbe::Observation seen, Time now);
-  void on_dialled(ConnectionId first, ConnectionId extra);
+  void on_dialled(ConnectionId first, ConnectionId extra, bool is_path);
   // For both directions. False: close the connection.
   bool on_joined(ConnectionId extra, const PeerId& peer);
   // Returns the connections that end with it.
@@ -48,11 +51,10 @@ class ExtraConnections {
   ConnectionId first_of(ConnectionId connection) const;
 
  private:
-  enum class State { kDialling, kOpen, kRetired, kAccepted };
+  enum class State { kDialling, kOpen, kRetired, kPath, kAccepted };
   struct Peer {
     PeerId id;
     bool listens;
-    unsigned failed_paths = 0;
     Time not_before = Time::min(), last_data = Time::min();
   };
   struct Extra {

@@ -62,11 +62,16 @@ void fields_of(auto& fields, Is<Join> auto& join) {
   fields.id(join.swarm, "swarm");
   fields.numbers("port", join.port);
   zone_field(fields, join.zone);
-  if (!fields.is_next(FieldType::kFlag, join.local || join.edition != 0 || join.extra)) return;
+  const bool has_extra = join.extra || !join.addresses.empty();
+  if (!fields.is_next(FieldType::kFlag, join.local || join.edition != 0 || has_extra)) return;
   fields.flag(join.local, "local");
-  if (!fields.is_next(FieldType::kNumber, join.edition != 0 || join.extra)) return;
+  if (!fields.is_next(FieldType::kNumber, join.edition != 0 || has_extra)) return;
   fields.numbers("edition", join.edition);
-  if (fields.is_next(FieldType::kFlag, join.extra)) fields.flag(join.extra, "extra");
+  if (!fields.is_next(FieldType::kFlag, has_extra)) return;
+  fields.flag(join.extra, "extra");
+  if (fields.is_next(FieldType::kArray, !join.addresses.empty()))
+    fields.list(join.addresses, kMaxAddressesInJoin, "addresses",
+                [&](auto& endpoint) { dialable_field(fields, endpoint, "address"); });
 }
 
 void fields_of(auto& fields, Is<ManifestRequest> auto& request) {

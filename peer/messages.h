@@ -27,6 +27,7 @@ namespace p2p::peer {
 inline constexpr std::uint32_t kProtocolVersion = 1;
 inline constexpr std::size_t kMaxManifestPartBytes = 256 * 1024;
 inline constexpr std::size_t kMaxChunksInHave = 4096;
+inline constexpr std::size_t kMaxAddressesInJoin = 4;
 inline constexpr std::size_t kMaxByeTextBytes = 200;
 inline constexpr std::size_t kMaxOutlinePartBytes = 256 * 1024;
 inline constexpr std::size_t kMaxGroupsInDetail = 64;
@@ -59,6 +60,8 @@ struct Join {
   std::uint64_t edition = 0;
   // The dialler is a neighbour already; see ExtraConnections.
   bool extra = false;
+  // Where the sender listens, if it has several addresses; see PathSearch.
+  std::vector<Endpoint> addresses = {};
   bool operator==(const Join&) const = default;
 };
 

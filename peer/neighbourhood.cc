@@ -10,13 +10,14 @@ Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Time 
   Neighbour& added = *all_.emplace_back(std::make_unique<Neighbour>(connection, peer, now));
   const bool is_new = by_connection_.emplace(connection, &added).second;
   P2P_CHECK(is_new);
+  ++uses_[static_cast<std::size_t>(added.use)];
   return added;
 }
 
 void Neighbourhood::remove(Neighbour& neighbour) {
   seeders_ -=
       neighbour.ready && neighbour.role == Role::kSeeder && neighbour.use == ConnectionUse::kFirst;
-  set_use(neighbour, ConnectionUse::kFirst);
+  --uses_[static_cast<std::size_t>(neighbour.use)];
   if (neighbour.role != Role::kSeeder) {
     settled_sum_ -= neighbour.settled();
     --fetchers_;

@@ -19,8 +19,8 @@ class Neighbourhood {
   void remove(Neighbour& neighbour);
   // An extra connection gets its use before set_chunks().
   void set_use(Neighbour& neighbour, ConnectionUse use);
-  // For any use but kFirst.
   std::uint32_t count(ConnectionUse use) const { return uses_[static_cast<std::size_t>(use)]; }
+  std::uint32_t peers() const { return count(ConnectionUse::kFirst); }
   Neighbour* find(ConnectionId connection) const {
     const auto found = by_connection_.find(connection);
     return found == by_connection_.end() ? nullptr : found->second;
@@ -51,7 +51,7 @@ class Neighbourhood {
   absl::flat_hash_map<ConnectionId, Neighbour*> by_connection_;
   std::uint64_t settled_sum_ = 0;
   std::uint32_t fetchers_ = 0, seeders_ = 0;
-  std::array<std::uint8_t, 4> uses_{};
+  std::array<std::uint16_t, 4> uses_{};
   Availability availability_;
 };
 

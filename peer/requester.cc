@@ -61,8 +61,7 @@ std::uint32_t Requester::outstanding() const {
 
 std::uint32_t Requester::window() const {
   const std::uint32_t chunks = window_without_extras();
-  const std::uint32_t more =
-      kChunksPerExtra * state_.neighbours.count(ConnectionUse::kDialledExtra);
+  const std::uint32_t more = state_.chunks_for_extras(ConnectionUse::kDialledExtra);
   return std::max(chunks, std::min(chunks + more, max_unwritten_));
 }
 

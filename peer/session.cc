@@ -197,6 +197,10 @@ void Session::on_verdict(ConnectionId id, ChunkIndex chunk, Verdict verdict, Tim
     std::erase(reading_, chunk);
     swarm_->on_chunk_passed_on(id, chunk, reading_, now);
   }
+
+  if (const PeerConnection* const first = connections_.find(extras_.first_of(id));
+      first != nullptr && extra_limits_.may_dial)
+    change_extras(paths_.on_chunk(*first, id, *swarm_, now), now);
   steer_extras(now);
 }
 

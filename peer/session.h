@@ -16,6 +16,7 @@
 #include "peer/dialler.h"
 #include "peer/extra_connections.h"
 #include "peer/origin_leases.h"
+#include "peer/path_search.h"
 #include "peer/session_types.h"
 
 namespace p2p::peer {
@@ -184,6 +185,7 @@ class Session {
   void pass_on_heartbeat(ConnectionId from, Time sent_at, Time room_at, Time now);
   void send_heartbeat(ConnectionId to, Time now);
   void steer_extras(Time now);
+  void change_extras(const ExtraConnections::Changes& changes, Time now);
   SupplyRole role(Time now) const { return swarm_ ? swarm_->role(now) : SupplyRole(); }
   const Swarm* swarm_if_any() const { return swarm_ ? &*swarm_ : nullptr; }
 
@@ -224,6 +226,7 @@ class Session {
   bool is_stopped_ = false;
   ExtraConnectionLimits extra_limits_;
   ExtraConnections extras_;
+  PathSearch paths_{connections_};
 
   HostState& host_;
   const SwarmTag tag_;

@@ -58,27 +58,30 @@ void Session::steer_extras(Time now) {
   // trials would take for gains, and further connections only burden a thin line.
   const auto is_slow = [&](const PeerConnection* each) {
     return static_cast<double>(each->received_bytes) <
-               kMinFlowLimit * to_seconds(now - each->since) &&
-           (!each->listens || addresses_.path_to(*each, 0) == each->listens);
+               kMinFlowLimit * to_seconds(now - each->since);
   };
   const bool is_limited = !extra_limits_.may_dial || swarm_->is_done() || swarm_->is_deferred() ||
                           (neighbours() > 1 && neighbours() <= kMaxProbedPeers &&
                            std::ranges::all_of(connections_.neighbours(), is_slow));
-  const auto changes =
+  change_extras(
       extras_.update({.received_bytes = received_bytes_,
                       .missing_bytes = std::uint64_t{have.size() - have.count()} * chunk_bytes_,
                       .limit = is_limited ? 1 : kMaxProbedConnections,
                       .threads = extra_limits_.threads,
                       .is_writing = unwritten_ > 0,
                       .round_trip = swarm_->round_trip()},
-                     now);
-  for (const auto& [first, attempt] : changes.dials)
-    actions_.emplace_back(Dial{addresses_.path_to(*connections_.find(first), attempt), first});
+                     now), now);
+}
+
+void Session::change_extras(const ExtraConnections::Changes& changes, Time now) {
+  for (const auto& [first, path] : changes.dials)
+    actions_.emplace_back(Dial{path ? *path : paths_.best_address(*connections_.find(first)), first, path.has_value()});
   for (const ConnectionId id : changes.retired) swarm_->retire(id, now);
 }
 
 void Session::on_dialling(ConnectionId id, const Dial& dial, Time now) {
-  if (dial.first) extras_.on_dialled(*dial.first, id);
+  if (dial.first) extras_.on_dialled(*dial.first, id, dial.is_path);
+  if (dial.is_path) paths_.on_dialled(*dial.first, dial.endpoint, id);
   connections_.add({.id = id,
                     .stage = Stage::kDialling,
                     .is_outbound = true,
@@ -116,8 +119,13 @@ void Session::on_opened(ConnectionId id, const Remote& remote, Time now) {
 
 void Session::send_join(const PeerConnection& to, bool is_extra) {
   const bool is_local = to.dialled && addresses_.is_local(*to.dialled);
-  send(to.id, Join{kProtocolVersion, to.remote.swarm, config_.listen_port, config_.zone, is_local,
-                   config_.edition, is_extra});
+  Join join{kProtocolVersion, to.remote.swarm, config_.listen_port, config_.zone, is_local,
+                   config_.edition, is_extra};
+  if (config_.addresses.size() > 1 && !is_extra && !to.remote.address.is_loopback())
+    for (const Endpoint& own : config_.addresses)
+      if (own.is_dialable() && means_same_host(own.address, to.remote.address) && join.addresses.size() < kMaxAddressesInJoin)
+        join.addresses.push_back(own);
+  send(to.id, std::move(join));
 }
 
 void Session::on_message(ConnectionId id, const Message& message, Time now) {
@@ -180,6 +188,9 @@ void Session::admit(PeerConnection& connection, const Join& join, Time now) {
   else if (!config_.zone.empty() && join.zone != config_.zone)
     connection.scope = Scope::kFar;
 
+  for (const Endpoint& other : join.addresses)
+    if (other.address != connection.remote.address && !is_confined(other.address))
+      connection.other_addresses.push_back(other);
   connection.is_fast = connection.listens && addresses_.is_fast(*connection.listens);
 
   dialler_.on_responded(connection);
@@ -285,6 +296,7 @@ void Session::remove(ConnectionId id, Ending ending, Time now) {
   if (place && ending != Ending::kRefused) supply_.on_failed(*place);
   supply_.on_disconnected(id);
   addresses_.on_ended(*gone, ending, now);
+  paths_.on_closed(id, now);
   leave_cores(*gone, now);
 
   for (const ConnectionId extra : extras_.on_closed(id, now))

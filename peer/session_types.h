@@ -25,6 +25,7 @@ struct SessionConfig {
   bool keeps_chunks = true;
   bool may_ramp = false;                    // see DialRamp
   std::uint64_t memory_bytes = UINT64_MAX;  // limits the manifest
+  std::vector<Endpoint> addresses = {};     // at which this host listens, the best first
 };
 
 // The limits for one peer apply to each connection, so they rule out extra connections.
@@ -47,6 +48,7 @@ struct Dial {
   Endpoint endpoint;
   // Set for an extra connection, which uses the same secret as this one.
   std::optional<ConnectionId> first = {};
+  bool is_path = false;  // the extra connection is PathSearch's
 };
 // Close without a Bye.
 struct Close {

@@ -400,6 +400,7 @@ std::optional<SwarmAction> Swarm::poll_action() {
 const Bitfield& Swarm::have() const { return parts_->state.have; }
 bool Swarm::complete() const { return have().all(); }
 bool Swarm::is_done() const { return parts_->state.is_done(); }
+ChunkIndex Swarm::missing() const { return have().size() - parts_->state.settled(); }
 bool Swarm::is_deferred() const { return parts_->requester.is_deferred(); }
 Hunger Swarm::hunger() const { return parts_->requester.hunger(); }
 
@@ -426,6 +427,11 @@ std::optional<Swarm::Progress> Swarm::progress_of(ConnectionId connection) const
   return Progress{wanted == 0 ? 1 : std::min(chunks / wanted, 1.0), left_out > 0};
 }
 
+double Swarm::chunk_seconds(ConnectionId connection) const {
+  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  return neighbour == nullptr ? 0 : neighbour->interval;
+}
+
 bool Swarm::has_incomplete_neighbour() const {
   return std::ranges::any_of(parts_->state.neighbours.all(),
                              [](const auto& neighbour) { return !neighbour->is_done(); });
@@ -444,9 +450,12 @@ bool Swarm::has_unreadable_neighbour() const {
 }
 
 bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
-  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
-  return neighbour != nullptr && (parts_->uploader.is_sending_to(*neighbour, now) ||
-                                  parts_->requester.is_receiving_from(*neighbour, now));
+  const Neighbourhood& neighbours = parts_->state.neighbours;
+  const Neighbour* const first = neighbours.find(connection);
+  return first != nullptr && std::ranges::any_of(neighbours.all(), [&](const auto& each) {
+    return each->peer == first->peer && (parts_->uploader.is_sending_to(*each, now) ||
+                                  parts_->requester.is_receiving_from(*each, now));
+  });
 }
 
 SupplyRole Swarm::role(Time now) const {
@@ -477,8 +486,7 @@ std::uint64_t Swarm::bytes_in_flight() const {
 
 SwarmStats Swarm::stats() const {
   SwarmStats stats = parts_->state.stats;
-  for (const auto& neighbour : parts_->state.neighbours.all())
-    stats.neighbours += neighbour->use == ConnectionUse::kFirst;
+  stats.neighbours = parts_->state.neighbours.peers();
   return stats;
 }
 

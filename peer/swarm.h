@@ -121,6 +121,10 @@ class Swarm {
   bool complete() const;
   // Is there nothing more to fetch? So also where a part was wanted, and is here.
   bool is_done() const;
+  // The number of chunks that are still to be fetched.
+  ChunkIndex missing() const;
+  // The time between the connection's chunks while requests wait there; 0 if unknown.
+  double chunk_seconds(ConnectionId connection) const;
   // How well the neighbours serve us.
   Hunger hunger() const;
   // Is there a neighbour that lacks something, so that we may be of use?

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "peer/connection_probe.h"
 #include "peer/neighbourhood.h"
 #include "peer/swarm_types.h"
 #include "peer/tuning.h"
@@ -34,7 +35,8 @@ inline constexpr std::uint64_t kSlowStartBytes = std::uint64_t{1024} * 1024;
 inline constexpr std::uint64_t kSourceProgressBytes = std::uint64_t{16} * 1024;
 inline constexpr Duration kSourceProgressInterval = std::chrono::seconds(1);
 
-// Each extra connection adds this many requests to the window, and slots at the sender.
+// Among few neighbours, each extra connection adds this many requests to the window, and slots at
+// the sender.
 inline constexpr std::uint32_t kChunksPerExtra = 2;
 
 struct SwarmState {
@@ -58,6 +60,10 @@ struct SwarmState {
   std::uint32_t settled() const { return have.count() + left_out.count(); }
   bool is_done() const { return settled() == have.size(); }
   bool is_left_out(ChunkIndex chunk) const { return left_out.size() > 0 && left_out.test(chunk); }
+
+  std::uint32_t chunks_for_extras(ConnectionUse use) const {
+    return neighbours.peers() > kMaxProbedPeers ? 0 : kChunksPerExtra * neighbours.count(use);
+  }
 
   // A transfer between two hosts that is still in TCP's slow start. On a long path it takes many of
   // these to fill the link, and without relays their order saves no bytes.

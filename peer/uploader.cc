@@ -197,7 +197,7 @@ void Uploader::on_timeout(Time now) {
 void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
-  queue_.set_extra_slots(kChunksPerExtra * state_.neighbours.count(ConnectionUse::kAcceptedExtra));
+  queue_.set_extra_slots(state_.chunks_for_extras(ConnectionUse::kAcceptedExtra));
   queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
   queue_.set_trial_slots(
       is_shared ? 0

@@ -56,8 +56,13 @@ void fields_of(auto& fields, Is<Announce> auto& announce) {
   fields.flag(announce.starving, "starving");
   if (fields.is_next(FieldType::kArray, announce.local.has_value()))
     fields.tuple("local", [&] { dialable_field(fields, fields.present(announce.local), "local"); });
-  if (fields.is_next(FieldType::kFlag, announce.reachable.has_value()))
-    return fields.flag(fields.present(announce.reachable), "reachable");
+  if (fields.is_next(FieldType::kFlag, announce.reachable.has_value())) {
+    fields.flag(fields.present(announce.reachable), "reachable");
+    if (fields.is_next(FieldType::kArray, !announce.others.empty()))
+      fields.list(announce.others, kMaxAdvertised, "others",
+                  [&](auto& endpoint) { dialable_field(fields, endpoint, "others"); });
+    return;
+  }
   word_field(fields, announce.word);
   if (fields.has_more(1, announce.report.has_value()))
     follower_fields(fields, fields.present(announce.report));

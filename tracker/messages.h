@@ -141,6 +141,8 @@ struct Announce {
   std::optional<Endpoint> local = {};
   // Whether a peer has connected to the sender. It is left out beside a word.
   std::optional<bool> reachable = {};
+  // Beside `reachable`: the sender's further listeners. They are believed as `advertised` is.
+  std::vector<Endpoint> others = {};
   bool operator==(const Announce&) const = default;
 };
 

@@ -188,6 +188,8 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
     if (complete && *announce.reachable) table_.set_reachable(announce.swarm, connection.peer);
     if (!complete && announce.starving && !newcomer)
       add_sources(answer.peers, announce, connection);
+    else if (!complete)
+      add_other_family(answer.peers, announce.swarm, connection);
     answer.disconnect =
         connections_.size() > config_.kept_connections && connection.swarms.size() == 1;
   }
@@ -297,6 +299,8 @@ bool Owner::keep(ConnectionId id, Connection& connection, const Announce& announ
     refuse(id, announce.swarm, std::move(kept).error().message);
     return false;
   }
+  if (config_.trust_advertised)
+    connection.addresses = announce.advertised.size() > 1 ? announce.advertised : announce.others;
   note_swarm(connection, announce.swarm);
   return true;
 }
@@ -445,8 +449,11 @@ void Owner::add_sources(std::vector<PeerRecord>& peers, const Announce& announce
     return !announce.zone.empty() && zone != announce.zone;
   };
   std::vector<PeerRecord> sources;
-  for (const TableEntry& entry : table_.sample_sources(swarm, to.observed))
+  for (const TableEntry& entry : table_.sample_sources(swarm, to.observed)) {
     sources.push_back({entry.endpoint, true, is_far(entry.zone)});
+    for (const Endpoint& other : other_addresses(entry, to))
+      sources.push_back({other, true, is_far(entry.zone)});
+  }
   if (const auto self = selves_.find(swarm); self != selves_.end() && self->second.complete)
     add_self(sources, swarm, to, sources.size() + 1, 0, is_far(self->second.zone));
 

@@ -317,6 +317,7 @@ class Owner {
     Time announced_until = Time::min();  // its rate would have allowed what it has sent by then
     Time useless_at;                     // unless it is answered by a Handout before
     bool doubted = false;                // it was found useless once
+    std::vector<Endpoint> addresses = {};  // further ones of its peer, if they are believed
   };
   struct Self {
     PeerId peer;
@@ -382,6 +383,9 @@ class Owner {
   bool accepts_site(const SiteAddress& site, const Endpoint& listed_at) const;
   void add_site_peers(std::vector<PeerRecord>& peers, const SwarmId& swarm,
                       const TableEntry& asker);
+  // Of a source, as far as they mean the same host to the asker.
+  std::vector<Endpoint> other_addresses(const TableEntry& source, const Connection& to) const;
+  void add_other_family(std::vector<PeerRecord>& peers, const SwarmId& swarm, const Connection& to);
   void push_site_news(const SwarmId& swarm, const TableEntry& newcomer);
 
   // owner_watch.cc

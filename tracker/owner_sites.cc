@@ -1,4 +1,5 @@
-// The part of Owner that introduces the hosts behind one NAT to each other (see owner.h).
+// The part of Owner that hands out further addresses of a host: that within its NAT (see owner.h),
+// and those in other networks.
 #include <algorithm>
 
 #include "base/private_address.h"
@@ -19,7 +20,7 @@ PeerRecord local_record(const TableEntry& peer, const TableEntry& reader) {
 bool Owner::accepts_site(const SiteAddress& site, const Endpoint& listed_at) const {
   const IpAddress& local = site.local.address;
   if (listed_at.port == 0 || site.local == listed_at || local == site.public_address) return false;
-  if (local.is_loopback() || local.is_link_local()) return false;
+  if (is_confined(local)) return false;
   return config_.trust_advertised || is_private(local);
 }
 
@@ -38,6 +39,36 @@ void Owner::add_site_peers(std::vector<PeerRecord>& peers, const SwarmId& swarm,
   const std::size_t kept = std::min(peers.size(), kMaxPeersInMessage - local.size());
   peers.erase(peers.begin(), peers.end() - static_cast<std::ptrdiff_t>(kept));
   peers.insert(peers.end(), local.begin(), local.end());
+}
+
+std::vector<Endpoint> Owner::other_addresses(const TableEntry& source, const Connection& to) const {
+  const auto connection = connections_.find(source.connection);
+  if (connection == connections_.end()) return {};
+
+  std::vector<Endpoint> others = connection->second.addresses;
+  std::erase_if(others, [&](const Endpoint& each) {
+    return each == source.endpoint || !means_same_host(each.address, to.observed) ||
+           (source.site && is_private(each.address));
+  });
+  return others;
+}
+
+// The asker may lack the family in which a source is listed, and should not have to starve first.
+void Owner::add_other_family(std::vector<PeerRecord>& peers, const SwarmId& swarm,
+                             const Connection& to) {
+  const auto is_foreign = [&](const Endpoint& each) {
+    return each.address.is_v4() != to.observed.is_v4();
+  };
+  if (std::ranges::none_of(peers, is_foreign, &PeerRecord::endpoint)) return;
+
+  for (const TableEntry& source : table_.sample_sources(swarm, to.observed)) {
+    const auto listed = std::ranges::find(peers, source.endpoint, &PeerRecord::endpoint);
+    if (listed == peers.end() || !is_foreign(source.endpoint)) continue;
+    const bool is_far = listed->far;
+    for (const Endpoint& other : other_addresses(source, to))
+      if (!is_foreign(other) && peers.size() < kMaxPeersInMessage)
+        peers.push_back({other, true, is_far});
+  }
 }
 
 void Owner::push_site_news(const SwarmId& swarm, const TableEntry& newcomer) {

@@ -14,4 +14,15 @@ inline bool is_private(const IpAddress& address) {
          (bytes[0] == 192 && bytes[1] == 168) || (bytes[0] == 100 && (bytes[1] & 0xc0) == 64);
 }
 
+// The address has a meaning only on one host or link.
+inline bool is_confined(const IpAddress& address) {
+  return address.is_loopback() || address.is_link_local();
+}
+
+// Whether a host that is seen at `reader` may be told of `address`. Outside its site, a private
+// address would name another host.
+inline bool means_same_host(const IpAddress& address, const IpAddress& reader) {
+  return !is_confined(address) && (!is_private(address) || is_private(reader));
+}
+
 }  // namespace p2p

@@ -91,6 +91,7 @@ node::SessionConfig Network::session_config(const EntryRecord& record) const {
     session.listen_port = addresses().front().port;
     session.advertised = node::own_endpoints(config_.advertised, local);
   }
+  if (local.port != 0) session.addresses = node::own_endpoints(config_.advertised, local);
   session.zone = config_.zone;
   session.schedule.max_window_bytes = pool_sizes().window_bytes;
   if (record.is_blob()) {

@@ -156,6 +156,11 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   if (announces_listener && announce->advertised.empty() && !owner.local &&
       (is_on_one_network(transport_.local()) || is_other_family(owner.at, transport_.local())))
     announce->advertised = listening_addresses(transport_.local());
+  if (announces_listener && announce->advertised.empty() && owner.local && announce->reachable &&
+      transport_.cluster_keys().is_current(owner.address.psk)) {
+    announce->others = listening_addresses(transport_.local());
+    std::erase(announce->others, *owner.local);
+  }
   if (is_answered && place.answered && !place.accepted) {
     if (!place.again) owner.waiting.push_back(id);
     place.again = std::move(message);

@@ -33,6 +33,8 @@ void World::launch(SessionIndex index) {
                              .zone = zone_of(session.host),
                              .schedule = scenario_.schedule,
                              .may_ramp = !scenario_.origin && !session.report.seeds};
+  if (host.has_second_network)
+    config.addresses = {host.endpoint, {address_of(session.host, Network::kSecond), host.endpoint.port}};
   config.schedule.prefers_order = scenario_.origin;
   if (scenario_.origin) config.may_read_origin = !host.report.liar;
   session.core = std::make_unique<Core>(
