@@ -11,7 +11,7 @@ namespace {
 
 // The time of a shorter chunk is mostly latency.
 constexpr double kMinMeasuredSize = 0.25;
-constexpr int kLeadMeanParts = 4, kSlowMeanParts = 8;
+constexpr int kLeadMeanParts = 4, kSlowMeanParts = 8, kUsualMeanParts = 8;
 
 }  // namespace
 
@@ -33,9 +33,11 @@ void Paces::on_confirmed(Pace& pace, double size, Time now) {
   if (size < kMinMeasuredSize) return;
   const Duration took = std::max(from_seconds(to_seconds(length) / size), Duration{1});
   pace.before_last = std::exchange(pace.last, took);
+  const bool was_quick = is_quick(took, tuning_.quick_ratio);
+  usual_time_ += (took - usual_time_) / (usual_time_ == Duration{} ? 1 : kUsualMeanParts);
 
   if (!is_contested(now)) {
-    if (!pace.is_fast()) return set(pace, Kind::kUnknown);
+    if (!pace.is_fast()) return set(pace, was_quick ? Kind::kPromising : Kind::kUnknown);
     if (took > rival) return set(pace, Kind::kUnknown);
     lead(pace, now);
   } else if (pace.is_fast() && keeps_up(pace.best())) {
@@ -52,15 +54,10 @@ void Paces::on_confirmed(Pace& pace, double size, Time now) {
 }
 
 void Paces::compare(Pace& confirmed, Pace& other, Time now) {
-  if (confirmed.is_slow() || confirmed.last == Duration{}) return;
-  const bool is_ahead = !other.skips_line() && is_outpaced(now - other.since, confirmed.worst());
-  if (confirmed.before_last == Duration{}) {
-    if (is_ahead && !confirmed.is_fast()) set(confirmed, Pace::Kind::kPromising);
-    return;
-  }
+  if (confirmed.is_slow() || confirmed.before_last == Duration{}) return;
 
   other.rival = std::min(other.rival, confirmed.worst());
-  if (!is_ahead) return;
+  if (other.skips_line() || !is_outpaced(now - other.since, confirmed.worst())) return;
   if (is_contested(now) && keeps_up(now - other.since)) return;
   if (slow_ == 0) slow_time_ = now - other.since;
   if (!confirmed.is_fast() || !is_contested(now)) lead(confirmed, now);
@@ -68,9 +65,20 @@ void Paces::compare(Pace& confirmed, Pace& other, Time now) {
   set(confirmed, Pace::Kind::kFast);
 }
 
+// It may have been served before the others showed how slow they are. Since it has more chunks than
+// they do, it would wait behind all of them.
+void Paces::reconsider(Pace& idle) {
+  if (!idle.skips_line() && idle.last != Duration{} && is_quick(idle.best(), tuning_.slow_ratio))
+    set(idle, Pace::Kind::kPromising);
+}
+
 void Paces::on_slow_turn(Time now) {
   slow_turn_at_ =
       now + from_seconds(to_seconds(lead_time_) / std::max(fast_, 1U) / tuning_.slow_share);
+}
+
+bool Paces::is_quick(Duration time, double ratio) const {
+  return usual_time_ >= tuning_.min_slow_time && ratio * to_seconds(time) < to_seconds(usual_time_);
 }
 
 bool Paces::is_outpaced(Duration time, Duration rival) const {

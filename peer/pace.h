@@ -1,8 +1,8 @@
 // Paces: tells a sender's fast neighbours from its slow ones. Sans-IO.
 //
 // A chunk's time ends with the neighbour's Have, since a whole chunk may vanish in the buffers of a
-// slow path. Only chunks that were under way together are compared, since those had an equal claim
-// to the uplink. Among equals every neighbour stays kUnknown, and nothing changes.
+// slow path. A chunk that is quicker than usual earns its neighbour the next one at once. A verdict
+// compares only chunks that were under way together, since those had an equal claim to the uplink.
 #pragma once
 
 #include <algorithm>
@@ -48,6 +48,8 @@ class Paces {
   void on_confirmed(Pace& pace, double size, Time now);
   // Call it after on_confirmed(), for each other neighbour with a chunk under way.
   void compare(Pace& confirmed, Pace& other, Time now);
+  // The same for each other neighbour without one.
+  void reconsider(Pace& idle);
   // A send to a slow neighbour begins while the uplink is contested.
   void on_slow_turn(Time now);
   void set(Pace& pace, Pace::Kind kind);
@@ -64,13 +66,14 @@ class Paces {
   Time slow_turn_at() const { return std::min(slow_turn_at_, contested_until_); }
 
  private:
+  bool is_quick(Duration time, double ratio) const;
   bool is_outpaced(Duration time, Duration rival) const;
   bool keeps_up(Duration time) const;
   void lead(const Pace& pace, Time now);
 
   const Tuning& tuning_;
   std::uint32_t measured_ = 0, slow_ = 0, fast_ = 0;
-  Duration lead_time_{}, slow_time_{};  // the means of the two kinds
+  Duration lead_time_{}, slow_time_{}, usual_time_{};  // the means of the two kinds, and of all
   Time contested_until_ = Time::min(), slow_turn_at_ = Time::min();
 };
 

@@ -83,8 +83,9 @@ bool PathSearch::open(const PeerConnection& first, const Endpoint& endpoint, Tim
   Network& network = networks_[std::move(prefix)];
   if (!network.is_faster && now < network.next_trial) return false;
 
-  auto path = std::ranges::find_if(
-      paths_, [&](const Path& each) { return each.first == first.id && each.endpoint == endpoint; });
+  auto path = std::ranges::find_if(paths_, [&](const Path& each) {
+    return each.first == first.id && each.endpoint == endpoint;
+  });
   if (path == paths_.end())
     path = paths_.insert(path, {first.id, endpoint, &network});
   else if (path->extra != 0 || now < path->since + kExtraRedialPause)

@@ -87,8 +87,7 @@ std::uint32_t Requester::window_without_extras() const {
 // Requests that queue at a source must not keep us from fetching what the other neighbours have. So
 // each allows one request outside the window, until the source might choose the same chunks.
 bool Requester::has_extra_space() const {
-  return ledger_.extras() < ledger_.anys() &&
-         std::max(ledger_.live(), unwritten_) < max_unwritten_ &&
+  return ledger_.extras() < ledger_.anys() && has_memory() &&
          state_.neighbours.availability().level(0).size() >
              std::size_t{tuning_.few_windows} * window();
 }
@@ -125,6 +124,7 @@ void Requester::update(Time now) {
   cancel_spare_anys(now);
   if (!state_.completed) {
     fill_window(now);
+    ask_ready_seeder(now);
     if (open_count() == 0 && !ledger_.holds_any()) run_endgame(now);
     count_useful_neighbours(now);
   }
@@ -154,6 +154,19 @@ void Requester::fill_window(Time now) {
     request(*neighbour, *chunk, now);
     if (is_extra) ledger_.mark_extra(neighbour->asks.back());
     cancel_spare_anys(now);
+  }
+}
+
+// Requests that wait at slow neighbours may fill the window, while a seeder would send at once.
+void Requester::ask_ready_seeder(Time now) {
+  const Neighbourhood& neighbours = state_.neighbours;
+  if (neighbours.seeders() == 0 || neighbours.fetchers() == 0 || ledger_.anys() > 0) return;
+  if (claim_.is_shared() || has_local_ || only_reading_ || !has_memory()) return;
+
+  for (const auto& each : neighbours.all()) {
+    if (each->role != Role::kSeeder || each->load > 0 || !each->asks.empty()) continue;
+    if (may_ask(*each, now) && pick(*each) == kAnyChunk && claim_.acquire(each->peer, now))
+      return request(*each, kAnyChunk, now);
   }
 }
 

@@ -51,6 +51,7 @@ class Requester {
   std::uint32_t window() const;
   std::uint32_t window_without_extras() const;
   bool has_extra_space() const;
+  bool has_memory() const { return std::max(ledger_.live(), unwritten_) < max_unwritten_; }
   // A duplicate pays only on a link that has nothing as urgent to do.
   bool may_duplicate() const { return !claim_.has_rival(); }
   ChunkIndex open_count() const { return state_.neighbours.availability().open_count(); }
@@ -77,6 +78,7 @@ class Requester {
   void request(Neighbour& neighbour, ChunkIndex chunk, Time now);
 
   void fill_window(Time now);
+  void ask_ready_seeder(Time now);
   void run_endgame(Time now);
   void cancel_spare_anys(Time now);
   void make_way(Time now);

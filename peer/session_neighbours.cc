@@ -58,7 +58,7 @@ void Session::steer_extras(Time now) {
   // trials would take for gains, and further connections only burden a thin line.
   const auto is_slow = [&](const PeerConnection* each) {
     return static_cast<double>(each->received_bytes) <
-               kMinFlowLimit * to_seconds(now - each->since);
+           kMinFlowLimit * to_seconds(now - each->since);
   };
   const bool is_limited = !extra_limits_.may_dial || swarm_->is_done() || swarm_->is_deferred() ||
                           (neighbours() > 1 && neighbours() <= kMaxProbedPeers &&
@@ -70,12 +70,14 @@ void Session::steer_extras(Time now) {
                       .threads = extra_limits_.threads,
                       .is_writing = unwritten_ > 0,
                       .round_trip = swarm_->round_trip()},
-                     now), now);
+                     now),
+      now);
 }
 
 void Session::change_extras(const ExtraConnections::Changes& changes, Time now) {
   for (const auto& [first, path] : changes.dials)
-    actions_.emplace_back(Dial{path ? *path : paths_.best_address(*connections_.find(first)), first, path.has_value()});
+    actions_.emplace_back(Dial{path ? *path : paths_.best_address(*connections_.find(first)), first,
+                               path.has_value()});
   for (const ConnectionId id : changes.retired) swarm_->retire(id, now);
 }
 
@@ -120,10 +122,11 @@ void Session::on_opened(ConnectionId id, const Remote& remote, Time now) {
 void Session::send_join(const PeerConnection& to, bool is_extra) {
   const bool is_local = to.dialled && addresses_.is_local(*to.dialled);
   Join join{kProtocolVersion, to.remote.swarm, config_.listen_port, config_.zone, is_local,
-                   config_.edition, is_extra};
+            config_.edition,  is_extra};
   if (config_.addresses.size() > 1 && !is_extra && !to.remote.address.is_loopback())
     for (const Endpoint& own : config_.addresses)
-      if (own.is_dialable() && means_same_host(own.address, to.remote.address) && join.addresses.size() < kMaxAddressesInJoin)
+      if (own.is_dialable() && means_same_host(own.address, to.remote.address) &&
+          join.addresses.size() < kMaxAddressesInJoin)
         join.addresses.push_back(own);
   send(to.id, std::move(join));
 }

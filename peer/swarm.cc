@@ -453,9 +453,9 @@ bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
   const Neighbourhood& neighbours = parts_->state.neighbours;
   const Neighbour* const first = neighbours.find(connection);
   return first != nullptr && std::ranges::any_of(neighbours.all(), [&](const auto& each) {
-    return each->peer == first->peer && (parts_->uploader.is_sending_to(*each, now) ||
-                                  parts_->requester.is_receiving_from(*each, now));
-  });
+           return each->peer == first->peer && (parts_->uploader.is_sending_to(*each, now) ||
+                                                parts_->requester.is_receiving_from(*each, now));
+         });
 }
 
 SupplyRole Swarm::role(Time now) const {

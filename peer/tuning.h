@@ -20,8 +20,8 @@ struct Tuning {
   // It admits up to this many. With 50, a simulated swarm lost a fifth of its speed, since the
   // links of hosts with few neighbours were not all used.
   std::size_t max_neighbours = 18;
-  // Slow neighbours take no place. A source has one more for this many chunks, so that it finds the
-  // fast hosts of a fleet, and the most while its uplink has room.
+  // Slow neighbours take no place. A source has one more for this many chunks, or for each that it
+  // has sent, so that it finds the fast hosts of a fleet; and the most while its uplink has room.
   std::size_t chunks_per_place = 8, most_places = 64;
   // A source introduces a fast host to this many others.
   std::size_t fast_degree = 4;
@@ -114,14 +114,16 @@ struct Tuning {
   // at least this long. Among slow ones it is fast within the second ratio.
   double slow_ratio = 3, fast_ratio = 1.6;
   Duration min_slow_time = Milliseconds(100);
+  // A neighbour skips the line after a chunk that was this many times as quick as usual.
+  double quick_ratio = 2;
   // Slow neighbours get this share of the uplink, until no fast one has been served for this long.
   double slow_share = 0.125;
   Duration contest_time = Seconds(2);
-  // Neighbours that were never served have one slot of their own for this many chunks. Each slot
+  // Neighbours that were never served may take one slot out of turn for this many chunks. Each
   // delays the first hop, which matters less for a large content.
   std::uint32_t chunks_per_trial_slot = 64;
-  // More flows pay if they raise the rate by this factor.
-  double uplink_gain = 1.25;
+  // The flows grow by the first factor, and pay if they raise the rate by the second.
+  double uplink_step = 1.5, uplink_gain = 1.25;
   // No chunk is requested from a neighbour that takes this many times as long as a source.
   double avoided_ratio = 8;
 

@@ -47,8 +47,9 @@ void UplinkProbe::end_round(double rate, double flows) {
   rounds_with_room_ = has_room ? rounds_with_room_ + 1 : 0;
 
   short_rounds_ = round_.is_short_of_slots && !has_more_flows ? short_rounds_ + 1 : 0;
-  if (round_.is_short_of_slots && (has_room || short_rounds_ >= rounds_per_trial_)) {
-    slots_ = static_cast<std::uint32_t>(std::ceil(2 * flows));
+  if (round_.is_short_of_slots &&
+      (has_room || (makes_trials_ && short_rounds_ >= rounds_per_trial_))) {
+    slots_ = static_cast<std::uint32_t>(std::ceil(tuning_.uplink_step * flows));
     short_rounds_ = 0;
   }
 

@@ -2,8 +2,7 @@
 // Sans-IO.
 //
 // It compares the rates of rounds, in which each flow sends about one chunk. If more flows have
-// sent more, the receivers are the limit, and it doubles the slots. While neighbours wait, it
-// also tries that by itself, ever less often.
+// sent more, the receivers are the limit, and it adds slots.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +22,9 @@ class UplinkProbe {
     bool lacks_demand = false;       // most neighbours have requested nothing
   };
 
-  explicit UplinkProbe(const Tuning& tuning) : tuning_(tuning) {}
+  // `makes_trials`: while neighbours wait, it also adds slots without evidence, ever less often.
+  UplinkProbe(const Tuning& tuning, bool makes_trials)
+      : tuning_(tuning), makes_trials_(makes_trials) {}
 
   // After each Have that confirms chunks.
   void on_sent(const Observation& seen, Time now);
@@ -44,6 +45,7 @@ class UplinkProbe {
   void end_round(double rate, double flows);
 
   const Tuning& tuning_;
+  const bool makes_trials_;
   Round round_;
   double last_rate_ = 0, last_flows_ = 0, best_rate_ = 0;
   std::uint32_t slots_ = 0, proven_slots_ = 0;

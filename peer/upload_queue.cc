@@ -180,7 +180,7 @@ UploadQueue::Space UploadQueue::space(Time now) const {
   std::uint32_t used = 0, trials = 0;
   for (const Slot& slot : slots_used_) {
     trials += slot.is_trial;
-    used += !slot.is_trial && !(space.is_contested && slot.client->pace.is_slow());
+    used += !(space.is_contested && slot.client->pace.is_slow());
   }
   space.has_slot = used < open_slots();
   space.has_trial_slot = untried_ > 0 && trials < trial_slots_;

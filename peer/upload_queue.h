@@ -9,8 +9,9 @@
 // It begins with few slots, and opens one more for each few chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
 //
-// Neighbours that were never served have a few trial slots, the newest first. While fast neighbours
-// are served, slow ones take no slot, share a small part of the uplink, and get second copies.
+// Neighbours that were never served may take a few trial slots at once, the newest first. While
+// fast neighbours are served, slow ones take no slot, share a small part of the uplink, and get
+// second copies.
 #pragma once
 
 #include <algorithm>
@@ -159,6 +160,7 @@ class UploadQueue {
   const Paces& paces() const { return paces_; }
   // A client without a send waits for a slot.
   bool is_short_of_slots(Time now) const;
+  std::uint64_t whole_sends() const { return whole_sends_; }
   Duration mean_send() const { return mean_send_; }
   std::uint32_t used_slots() const { return static_cast<std::uint32_t>(slots_used_.size()); }
   std::uint32_t most_slots() const { return slots_.most; }

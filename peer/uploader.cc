@@ -14,11 +14,10 @@ constexpr std::uint32_t kMaxUnreported = 32;
 constexpr int kMaxSlowReaders = 8;
 // A new request waits behind at most about this many requests for other contents.
 constexpr std::uint32_t kMaxLoadOfOthers = 20;
-// The search for fast neighbours and for room costs a crowd of equals about ten chunk times. A
-// content of up to this many chunks cannot afford that.
+// A search for fast neighbours and for room from the start costs a crowd of equals about ten chunk
+// times. A content of up to this many chunks cannot afford that, and searches only among
+// latecomers.
 constexpr ChunkIndex kMaxChunksWithoutSearch = 128;
-// A smaller lead, in chunks, may be chance.
-constexpr std::uint32_t kMinLead = 16;
 // A neighbour has at least this long to get a chunk from other peers.
 constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
 
@@ -33,7 +32,8 @@ Uploader::Uploader(SwarmState& state, Budget& budget, SwarmTag tag, Random rando
       claim_(budget, tag, state.layout.total_bytes),
       queue_({state.tuning.first_slots,
               state.have.all() ? state.tuning.seeder_slots : state.tuning.upload_slots},
-             state.tuning.stuck_after, state.have, random, state.tuning) {}
+             state.tuning.stuck_after, state.have, random, state.tuning),
+      probe_(state.tuning, chunks_for_search(state) > 0) {}
 
 Violation Uploader::on_request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   if (chunk != kAnyChunk && !state_.have.test(chunk)) {
@@ -48,6 +48,8 @@ Violation Uploader::on_request(Neighbour& neighbour, ChunkIndex chunk, Time now)
     return {};
   }
   if (neighbour.uploads.queue.empty()) neighbour.uploads.waits_since = now;
+  has_latecomer_ |= neighbour.uploads.turn == 0 && neighbour.uploads.queue.empty() &&
+                    queue_.whole_sends() > 0 && is_source();
   switch (queue_.push(neighbour.uploads, chunk, neighbour.have)) {
     case UploadQueue::Pushed::kDuplicate:
       return absl::StrCat("chunk ", chunk, " requested twice");
@@ -131,16 +133,6 @@ void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome out
 }
 
 void Uploader::on_have(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
-  on_confirmed(neighbour, chunks, now);
-
-  // A neighbour far ahead is probably fast, and would wait behind all that have fewer chunks.
-  Pace& pace = neighbour.uploads.pace;
-  const double far_ahead = state_.tuning.slow_ratio * state_.neighbours.mean_settled() + kMinLead;
-  if (!pace.skips_line() && neighbour.have.count() > far_ahead && !queue_.paces().is_contested(now))
-    queue_.paces().set(pace, Pace::Kind::kPromising);
-}
-
-void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
   Pace& pace = neighbour.uploads.pace;
   std::uint64_t bytes = 0;
   for (const ChunkIndex chunk : chunks)
@@ -154,17 +146,18 @@ void Uploader::on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>&
   for (const auto& each : state_.neighbours.all()) {
     UploadClient& other = each->uploads;
     asking += !other.queue.empty() || !other.sends.empty();
+    if (each->peer == neighbour.peer) continue;
+    if (other.pace.under_way.empty()) queue_.paces().reconsider(other.pace);
     // Without a send in progress, a neighbour that has never confirmed a chunk may only be silent.
     const bool is_known = !other.sends.empty() || other.pace.last != Duration{};
-    if (each->peer == neighbour.peer || other.pace.under_way.empty() || !is_known) continue;
+    if (other.pace.under_way.empty() || !is_known) continue;
     queue_.paces().compare(pace, other.pace, now);
     flows += each->use == ConnectionUse::kFirst && !other.sends.empty();
   }
   const bool is_short = queue_.is_short_of_slots(now);
   const bool lacks_demand = !is_short && 2 * asking < state_.neighbours.fetchers();
-  if (chunks_for_search(state_) > 0)
-    probe_.on_sent(
-        {state_.stats.sent_bytes, confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
+  probe_.on_sent(
+      {state_.stats.sent_bytes, confirmed_bytes_ += bytes, flows, is_short, lacks_demand}, now);
 
   if (is_source() && pace.is_fast() && !std::exchange(neighbour.is_introduced, true))
     state_.actions.emplace_back(FoundFast{neighbour.connection});
@@ -199,10 +192,7 @@ void Uploader::update(Time now) {
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   queue_.set_extra_slots(state_.chunks_for_extras(ConnectionUse::kAcceptedExtra));
   queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
-  queue_.set_trial_slots(
-      is_shared ? 0
-                : std::min(chunks_for_search(state_) / state_.tuning.chunks_per_trial_slot,
-                           queue_.most_slots()));
+  queue_.set_trial_slots(is_shared ? 0 : trial_slots());
   update_rank();
   claim_.begin(rank_, now);
   if (is_shared)
@@ -219,6 +209,11 @@ void Uploader::update(Time now) {
   if (queue_.paces().is_contested(now) && now < queue_.paces().slow_turn_at())
     state_.wake_by(queue_.paces().slow_turn_at());
   state_.wake_by(queue_.next_timeout());
+}
+
+std::uint32_t Uploader::trial_slots() const {
+  return std::clamp(chunks_for_search(state_) / state_.tuning.chunks_per_trial_slot,
+                    has_latecomer_ ? 1U : 0U, queue_.most_slots());
 }
 
 bool Uploader::start_next(Time now) {
@@ -300,7 +295,10 @@ std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
 std::size_t Uploader::places() const {
   const Tuning& tuning = state_.tuning;
   const std::size_t for_search =
-      is_source() && !claim_.is_shared() ? chunks_for_search(state_) / tuning.chunks_per_place : 0;
+      is_source() && !claim_.is_shared()
+          ? std::max<std::size_t>(chunks_for_search(state_) / tuning.chunks_per_place,
+                                  queue_.whole_sends())
+          : 0;
   const std::size_t most = std::max(tuning.most_places, tuning.max_neighbours);
   if (has_room()) return most;
   return std::min(tuning.max_neighbours + for_search + queue_.paces().slow(), most);

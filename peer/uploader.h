@@ -77,8 +77,8 @@ class Uploader {
 
  private:
   bool is_source() const { return state_.have.all() || queue_.is_filling(); }
-  void on_confirmed(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now);
   void count_sent(std::uint32_t bytes, Time now);
+  std::uint32_t trial_slots() const;
   bool start_next(Time now);
   void update_rank();
   void reject_further_copies(Time now);
@@ -89,7 +89,8 @@ class Uploader {
   Budget::Claim claim_;
   Budget::Rank rank_;
   UploadQueue queue_;
-  UplinkProbe probe_{state_.tuning};
+  UplinkProbe probe_;
+  bool has_latecomer_ = false;  // its first request came after a chunk had left this source
   std::uint64_t confirmed_bytes_ = 0;
   // Since when sends have begun and less than kSourceProgressBytes have left, and how many have.
   Time owes_since_ = kNever;

@@ -314,9 +314,9 @@ class Owner {
     IpAddress observed;
     // What was announced here and not stopped. Most connections have one: searched one by one.
     std::vector<SwarmId> swarms;
-    Time announced_until = Time::min();  // its rate would have allowed what it has sent by then
-    Time useless_at;                     // unless it is answered by a Handout before
-    bool doubted = false;                // it was found useless once
+    Time announced_until = Time::min();    // its rate would have allowed what it has sent by then
+    Time useless_at;                       // unless it is answered by a Handout before
+    bool doubted = false;                  // it was found useless once
     std::vector<Endpoint> addresses = {};  // further ones of its peer, if they are believed
   };
   struct Self {

@@ -45,7 +45,6 @@ Run run(const Scenario& scenario, Duration limit = minutes(10)) {
 std::string broken(const Scenario& scenario, Duration limit) {
   try {
     World world(scenario);
-    world.check_waits();
     world.run(limit);
   } catch (const Broken& what) {
     return what.what();

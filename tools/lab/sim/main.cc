@@ -28,7 +28,7 @@ constexpr int kExitUsage = 2;
 struct Options {
   Scenario scenario;
   bool json = false;
-  bool counts = false, checks_waits = false;
+  bool counts = false;
   std::string trace;
   std::uint32_t random_runs = 0;
   double limit_s = 0;
@@ -169,7 +169,6 @@ void add_options(CLI::App& app, Options& options) {
       ->excludes("--origin", "--no-tracker");
   app.add_option("--seed", s.seed, "of all chance");
   app.add_flag("--json", options.json, "one JSON object instead of text");
-  app.add_flag("--check-waits", options.checks_waits, "fail if a host waits beside an idle source");
   app.add_flag("--counts", options.counts, "also how many events of each kind there were");
   app.add_option("--trace", options.trace, "write what plot.py needs to this file");
   app.add_option("--limit", options.limit_s, "fail after this many virtual seconds");
@@ -215,7 +214,6 @@ double seconds_since(std::chrono::steady_clock::time_point start) {
 
 int run_one(const Options& options) {
   World world(options.scenario);
-  if (options.checks_waits) world.check_waits();
   std::unique_ptr<std::FILE, int (*)(std::FILE*)> trace(nullptr, std::fclose);
   if (!options.trace.empty()) {
     trace.reset(std::fopen(options.trace.c_str(), "w"));
@@ -260,7 +258,6 @@ int run_random(const Options& options) {
     if (options.scenario.origin) make_origin(scenario);
     try {
       World world(scenario);
-      if (options.checks_waits) world.check_waits();
       world.run(limit_of(scenario));
     } catch (const Broken& broken) {
       ++failed;

@@ -148,7 +148,7 @@ Scenario unequal_fleet(std::uint64_t seed, Random random) {
   s.seed = seed;
   s.peers = 10 + static_cast<std::uint32_t>(random.below(80));
   s.chunk_bytes = kMinChunkBytes;
-  s.size_bytes = (129 + random.below(200)) * kMinChunkBytes;
+  s.size_bytes = (30 + random.below(300)) * kMinChunkBytes;
   s.up = s.down = whole(static_cast<double>(s.size_bytes) / (1 + 9 * random.unit()));
   s.slow = short_share(0.5 + 0.45 * random.unit());
   s.slow_rate = whole(s.up / (10 + 50 * random.unit()));

@@ -28,13 +28,13 @@ struct NamedTuning : Tuning {
                    stuck_after, max_stuck_factor, max_frame_gap, shared_endgame_delay, first_slots,
                    upload_slots, seeder_slots, sends_per_slot, shared_source_slots,
                    slot_timeout_factor, min_slot_timeout, max_slot_timeout, send_mean_parts,
-                   sends_per_fair_send, slow_ratio, fast_ratio, min_slow_time, slow_share,
-                   contest_time, chunks_per_trial_slot, uplink_gain, avoided_ratio, idle_link,
-                   turn_spacing, transfers_per_turn, min_turn_spacing, min_transfers_per_turn,
-                   urgent_size_ratio, exclusive_time, exclusive_pause, urgent_weight, similar_rank,
-                   similar_speed, speed_decay, pipelined_chunks, busy_share, min_probe_period,
-                   rounds_in_period, periods_per_probe, rate_noise, scale_decay,
-                   limited_rate_weight, free_rate_weight)
+                   sends_per_fair_send, slow_ratio, fast_ratio, min_slow_time, quick_ratio,
+                   slow_share, contest_time, chunks_per_trial_slot, uplink_step, uplink_gain,
+                   avoided_ratio, idle_link, turn_spacing, transfers_per_turn, min_turn_spacing,
+                   min_transfers_per_turn, urgent_size_ratio, exclusive_time, exclusive_pause,
+                   urgent_weight, similar_rank, similar_speed, speed_decay, pipelined_chunks,
+                   busy_share, min_probe_period, rounds_in_period, periods_per_probe, rate_noise,
+                   scale_decay, limited_rate_weight, free_rate_weight)
 
   // Calls `visit` with the name and the value of each field.
   void for_each(auto&& visit) {

@@ -20,7 +20,8 @@
 // - bytes that are requested and not here stay within the window's cap; no queue grows past its
 // cap;
 // - every peer that is alive, and no liar, completes, and none gives up while the data is on some
-// host.
+// host;
+// - in a calm scenario, no host waits beside an idle source.
 #pragma once
 
 #include <array>
@@ -90,8 +91,6 @@ class World {
   explicit World(const Scenario& scenario);
   ~World();
   // Writes what happens to chunks and peers as lines of text, for plots; not owned.
-  // From now on it is Broken if a host of a calm scenario waits beside an idle source.
-  void check_waits() { checks_waits_ = scenario_.is_calm(); }
   void set_trace(std::FILE* file) { trace_file_ = file; }
   // For tests of the checks, so that they can be a faulty core: what is done in place of each
   // action of a session.
@@ -414,7 +413,7 @@ class World {
   Random loss_random_;
   Time now_{};
   Time end_of_time_ = kNever;
-  bool has_outage_ = false, checks_waits_ = false;  // spares most runs the search for one
+  bool has_outage_ = false;  // spares most runs the search for one
   Time partition_until_{};
   EventQueue events_;
   Links links_;

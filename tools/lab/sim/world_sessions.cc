@@ -34,7 +34,8 @@ void World::launch(SessionIndex index) {
                              .schedule = scenario_.schedule,
                              .may_ramp = !scenario_.origin && !session.report.seeds};
   if (host.has_second_network)
-    config.addresses = {host.endpoint, {address_of(session.host, Network::kSecond), host.endpoint.port}};
+    config.addresses = {host.endpoint,
+                        {address_of(session.host, Network::kSecond), host.endpoint.port}};
   config.schedule.prefers_order = scenario_.origin;
   if (scenario_.origin) config.may_read_origin = !host.report.liar;
   session.core = std::make_unique<Core>(
@@ -230,7 +231,7 @@ void World::completed(SessionIndex index) {
   if (!has_all_it_wants(index)) broken(index, "it says that it is complete, and is not");
   if (session.report.completed != kNever) return;
   session.report.completed = now_;
-  if (checks_waits_) check_wait(index);
+  if (scenario_.is_calm()) check_wait(index);
   end_reading(index);
   refresh_announcer(index);
   if (--hosts_[session.host].unfinished == 0) on_host_complete(session.host);
