@@ -4,8 +4,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/cache.h"
-
 namespace p2p::peer {
 namespace {
 
@@ -371,11 +369,6 @@ void Session::on_timeout(Time now) {
   if (outline_fetch_) outline_fetch_->on_timeout(now);
   repeats_.on_timeout(now);
   swarm_ ? swarm_->on_timeout(now) : manifest_fetch_.on_timeout(now);
-}
-
-void Session::prefetch() const {
-  if (swarm_) swarm_->fetch();
-  fetch_into_cache(connections_.ids().data(), connections_.ids().size() * sizeof(ConnectionId));
 }
 
 // --- queries

@@ -122,8 +122,6 @@ class Session {
   void on_timeout(Time now);
   // The scheduler has named this session.
   void on_woken(Time now) { swarm_->on_timeout(now); }
-  // Loads the session into the CPU cache, for a simulator that drives thousands of them.
-  void prefetch() const;
 
   // --- queries
 

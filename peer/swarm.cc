@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "base/cache.h"
 #include "base/check.h"
 #include "peer/requester.h"
 
@@ -60,7 +59,7 @@ void note_source(Neighbour& neighbour, const Source& source) {
 
 }  // namespace
 
-struct alignas(kCacheLineBytes) Swarm::Parts {
+struct Swarm::Parts {
   Parts(Scheduler& scheduler, SwarmTag tag, SwarmState initial, std::vector<PartialChunk> partial,
         Random random, Time now)
       : state(std::move(initial)),
@@ -489,7 +488,5 @@ SwarmStats Swarm::stats() const {
   stats.neighbours = parts_->state.neighbours.peers();
   return stats;
 }
-
-void Swarm::fetch() const { fetch_into_cache(parts_.get(), sizeof(Parts)); }
 
 }  // namespace p2p::peer

@@ -114,9 +114,6 @@ class Swarm {
   void on_timeout(Time now);
   std::optional<SwarmAction> poll_action();
 
-  // Loads the swarm into the CPU cache, for a simulator that drives thousands of them.
-  void fetch() const;
-
   const Bitfield& have() const;
   bool complete() const;
   // Is there nothing more to fetch? So also where a part was wanted, and is here.

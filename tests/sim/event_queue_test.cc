@@ -22,8 +22,9 @@ TEST_CASE("events come in order of time") {
   for (std::uint32_t ms : {50, 10, 40, 20, 30}) queue.push(at(ms), EventKind::kSessionTimer, ms);
   CHECK(queue.size() == 5);
   for (std::uint32_t ms : {10, 20, 30, 40, 50}) {
-    CHECK(queue.next_at() == at(ms));
-    CHECK(queue.pop().a == ms);
+    const Event event = queue.pop();
+    CHECK(event.at == at(ms));
+    CHECK(event.a == ms);
   }
   CHECK(queue.empty());
 }
@@ -91,19 +92,5 @@ TEST_CASE("what is far away comes in its order, with nothing usual and after a p
       for (std::uint32_t ms : {7, 513, 90'000, 90'000, 600'000}) REQUIRE(queue.pop().a == ms);
       CHECK(queue.empty());
     }
-  }
-}
-
-TEST_CASE("what is known ahead comes next") {
-  Random random(1);
-  EventQueue queue{milliseconds(20)};
-  CHECK(queue.ahead(0) == nullptr);
-  for (std::uint32_t i = 0; i < 100; ++i) queue.push(at(random.below(50)), EventKind::kArrive, i);
-  queue.pop();
-  while (!queue.empty()) {
-    std::vector<std::uint32_t> ahead;
-    while (const Event* event = queue.ahead(ahead.size())) ahead.push_back(event->a);
-    REQUIRE(ahead.size() >= std::min(queue.size(), EventQueue::kAhead));
-    for (std::uint32_t number : ahead) REQUIRE(queue.pop().a == number);
   }
 }

@@ -85,7 +85,6 @@ double Links::level_of(LinkId id) {
   limits_.clear();
   for (const Place& place : link.flows) {
     limits_.push_back(limit_beside(place, id));
-    fetch(place.flow);  // for solve()
   }
   double left = link.capacity;
   std::size_t sharing = limits_.size();
@@ -136,14 +135,6 @@ void Links::enqueue_others(const Place& place, LinkId id, double old_level) {
     if (flow.path[i] != id) enqueue_other(flow.path[i]);
 }
 
-// What the next links of the queue need.
-void Links::fetch_queued() const {
-  if (next_ + 1 < queue_.size()) fetch_into_cache(&links_[queue_[next_ + 1]], sizeof(Link));
-  if (next_ >= queue_.size()) return;
-  const std::vector<Place>& flows = links_[queue_[next_]].flows;
-  fetch_into_cache(flows.data(), flows.size() * sizeof(Place));
-}
-
 void Links::settle() {
   for (FlowId flow : changed_) flows_[flow].is_changed = false;
   changed_.clear();
@@ -152,7 +143,6 @@ void Links::settle() {
   while (next_ < queue_.size() && solved++ < most) {
     const LinkId link = queue_[next_++];
     queued_[link] = false;
-    fetch_queued();
     solve(link);
   }
   queue_.erase(queue_.begin(), queue_.begin() + static_cast<std::ptrdiff_t>(next_));

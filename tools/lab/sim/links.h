@@ -13,8 +13,6 @@
 #include <span>
 #include <vector>
 
-#include "base/cache.h"
-
 namespace p2p::sim {
 
 using LinkId = std::uint32_t;
@@ -42,11 +40,6 @@ class Links {
   std::span<const FlowId> changed() const { return changed_; }
   // Is there anything to settle?
   bool dirty() const { return !queue_.empty(); }
-
-  // A hint: the flow is going to be stopped.
-  void fetch(FlowId flow) const {
-    if (flow < flows_.size()) fetch_into_cache(&flows_[flow], sizeof(Flow));
-  }
 
   // The sum of the rates on it.
   double load(LinkId link) const;
@@ -77,7 +70,6 @@ class Links {
   void solve(LinkId link);
   double limit_beside(const Place& place, LinkId link) const;
   void enqueue_others(const Place& place, LinkId link, double old_level);
-  void fetch_queued() const;
   double level_of(LinkId id);
 
   std::vector<Link> links_;

@@ -12,8 +12,6 @@
 namespace p2p::sim {
 namespace {
 
-// So many sessions are not in the processor's cache together.
-constexpr std::size_t kTooManyForCache = 200;
 // Slices of time in which it is counted what was sent.
 constexpr double kSlicesInBound = 100;
 
@@ -135,7 +133,6 @@ void World::run(Duration limit) {
   while (unfinished_ > 0) {
     if (events_.empty()) throw Broken("nothing is left to happen, and not all are complete");
     const Event event = events_.pop();
-    if (sessions_.size() >= kTooManyForCache) fetch_ahead();
     if (event.at > end_of_time_)
       throw Broken(absl::StrCat(unfinished_, " peers are not complete after ",
                                 format_duration(limit), "\n", describe_unfinished(2)));

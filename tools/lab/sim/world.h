@@ -273,9 +273,6 @@ class World {
   void end_process(HostIndex index);
   std::vector<SessionIndex> running_sessions(HostIndex index) const;
 
-  // world_fetch.cc
-  void fetch_ahead() const;
-
   // world_sessions.cc
   void launch(SessionIndex index);
   void open_content(SessionIndex index);
@@ -374,7 +371,6 @@ class World {
   void schedule_end(EndIndex end);
   void drop_queue(EndIndex end);
   void settle_flows();
-  void fetch_changed(std::span<const FlowId> flows) const;
   void on_flow_end(EndIndex end);
   void on_progress(EndIndex end);
   void on_chunk_arrived(EndIndex to, ChunkIndex chunk, std::uint32_t bytes);

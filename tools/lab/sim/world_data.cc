@@ -119,21 +119,9 @@ void World::schedule_end(EndIndex index) {
   events_.push(at, EventKind::kFlowEnd, index);
 }
 
-// What the flows after the first few need.
-void World::fetch_changed(std::span<const FlowId> flows) const {
-  constexpr std::size_t kEnd = 6;
-  constexpr std::size_t kSession = 3;
-  if (flows.size() > kEnd) fetch_into_cache(&ends_[flows[kEnd]], 2 * kCacheLineBytes);
-  if (flows.size() > kSession)
-    fetch_into_cache(&sessions_[ends_[flows[kSession]].session], sizeof(Session));
-}
-
 void World::settle_flows() {
   links_.settle();
-  const std::span<const FlowId> changed = links_.changed();
-  for (std::size_t i = 0; i < changed.size(); ++i) {
-    fetch_changed(changed.subspan(i));
-    const FlowId flow = changed[i];
+  for (const FlowId flow : links_.changed()) {
     advance(flow);
     ends_[flow].rate = links_.rate(flow);
     schedule_end(flow);
