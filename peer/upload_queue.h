@@ -126,6 +126,7 @@ class UploadQueue {
   // A source has chunks that may be nowhere else: it began complete, or fills. The first send of
   // such a chunk is its first copy. become_source() counts all chunks as unsent again.
   bool tracks_first_copies() const { return unsent_.size() > 0; }
+  ChunkIndex unsent() const { return unsent_.count(); }
   void become_source(const Bitfield& have);
   bool is_first_copy(const UploadClient& client, ChunkIndex requested) const;
   // Whether a first copy is requested or being sent, and more are to come.

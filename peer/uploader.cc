@@ -18,6 +18,9 @@ constexpr std::uint32_t kMaxLoadOfOthers = 20;
 // times. A content of up to this many chunks cannot afford that, and searches only among
 // latecomers.
 constexpr ChunkIndex kMaxChunksWithoutSearch = 128;
+// A source that is the bottleneck leads its neighbours by less than this factor, plus the chunks
+// that are on their way through the crowd.
+constexpr std::uint32_t kMaxLeadFactor = 2, kMinLead = 32;
 // A neighbour has at least this long to get a chunk from other peers.
 constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
 
@@ -290,6 +293,17 @@ std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
   const std::uint32_t others = std::min(claim_.load_of_others(), kMaxLoadOfOthers);
   return (queue_.load_beside(neighbour.uploads) + others) * state_.tuning.upload_slots /
          queue_.most_slots();
+}
+
+bool Uploader::has_room() const {
+  return is_source() && !claim_.is_shared() && (probe_.has_room() || outruns_neighbours());
+}
+
+// Slow neighbours ask for little, so more slots would show no gain. But first copies pile up there.
+bool Uploader::outruns_neighbours() const {
+  if (queue_.is_filling() || queue_.unsent() == 0 || queue_.paces().has_fast()) return false;
+  const ChunkIndex sent = state_.have.size() - queue_.unsent();
+  return sent > kMaxLeadFactor * state_.neighbours.mean_settled() + kMinLead;
 }
 
 std::size_t Uploader::places() const {

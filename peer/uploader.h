@@ -68,7 +68,7 @@ class Uploader {
 
   // See the methods of Swarm with these names.
   std::size_t places() const;
-  bool has_room() const { return is_source() && !claim_.is_shared() && probe_.has_room(); }
+  bool has_room() const;
   void set_fast(Neighbour& neighbour) {
     queue_.paces().set(neighbour.uploads.pace, Pace::Kind::kFast);
   }
@@ -77,6 +77,7 @@ class Uploader {
 
  private:
   bool is_source() const { return state_.have.all() || queue_.is_filling(); }
+  bool outruns_neighbours() const;
   void count_sent(std::uint32_t bytes, Time now);
   std::uint32_t trial_slots() const;
   bool start_next(Time now);

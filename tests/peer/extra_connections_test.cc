@@ -63,6 +63,8 @@ TEST_CASE("extra connections are admitted within limits, and end with their peer
   for (std::uint8_t id = 2; id <= kMaxProbedPeers + 1; ++id)
     extras.on_neighbour(id, PeerId{{id}}, false);
   CHECK_FALSE(extras.on_joined(200, peer));
+  for (ConnectionId path = 1; path <= kMaxAddressesInJoin; ++path)
+    CHECK(extras.on_joined(300 + path, PeerId{{2}}) == (path < kMaxAddressesInJoin));
   CHECK(extras.on_closed(1, Time()).size() == kMaxProbedConnections - 2);
 }
 

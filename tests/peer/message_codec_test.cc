@@ -15,10 +15,16 @@ SwarmId swarm_id(std::uint8_t fill) {
   return id;
 }
 
+std::vector<Endpoint> addresses(std::size_t count) {
+  return std::vector(count, *Endpoint::parse("10.2.0.1:80"));
+}
+
 std::vector<Message> one_of_each() {
   return {Join{kProtocolVersion, swarm_id(7), 6881, ""},
           Join{kProtocolVersion, swarm_id(7), 0, "row-3/rack-17"},
           Join{kProtocolVersion, swarm_id(7), 6881, "", true},
+          Join{kProtocolVersion, swarm_id(7), 6881, "", false, 0, false,
+               addresses(kMaxAddressesInJoin)},
           ManifestRequest{262144},
           ManifestPart{300000, 262144, Bytes(1000, 3)},
           ManifestPart{},
@@ -313,7 +319,8 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
     return bytes;
   };
   for (Message message : one_of_each()) {
-    if (auto* join = std::get_if<Join>(&message)) join->extra = true;  // its last element
+    if (auto* join = std::get_if<Join>(&message))
+      join->addresses = addresses(1);  // its last element
     if (auto* outline = std::get_if<OutlineRequest>(&message)) outline->ranges = {{1, 2}};
     if (auto* detail = std::get_if<DetailRequest>(&message)) detail->scope = 1;
     if (auto* bye = std::get_if<Bye>(&message)) bye->source_silence_ms = 1;
@@ -333,6 +340,7 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
 }
 
 TEST_CASE("chunk indexes and lists over the limits are refused") {
+  CHECK(refused(encode(Join{.addresses = addresses(kMaxAddressesInJoin + 1)})));
   CHECK(refused(encode(Request{kMaxChunks})));
   CHECK(refused(encode(Request{kAnyChunk - 1})));
   CHECK(refused(encode(Give{kAnyChunk, 0})));

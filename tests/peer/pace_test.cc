@@ -30,9 +30,9 @@ struct Sender {
 };
 
 // The probe of a sender with 12 slots, to which 60 neighbours of 1 MB/s each have sent requests.
-UplinkProbe probe_of(double uplink_rate) {
+UplinkProbe probe_of(double uplink_rate, bool makes_trials = true) {
   constexpr std::uint32_t kNeighbours = 60, kChunkBytes = 100'000;
-  UplinkProbe probe(kDefaultTuning);
+  UplinkProbe probe(kDefaultTuning, makes_trials);
   Time now{};
   for (std::uint64_t sends = 1; sends < 1000; ++sends) {
     const std::uint32_t flows = std::clamp(probe.slots(), 12U, kNeighbours);
@@ -48,7 +48,6 @@ TEST_CASE("two quick sends beside a long one tell a fast neighbour from a slow o
   Sender sender;
   sender.now += seconds(1);
   sender.send(milliseconds(50));
-  CHECK(sender.quick.kind == Pace::Kind::kPromising);
   CHECK(!sender.paces.is_contested(sender.now));
 
   sender.send(milliseconds(50));
@@ -56,6 +55,27 @@ TEST_CASE("two quick sends beside a long one tell a fast neighbour from a slow o
   CHECK(sender.other.is_slow());
   CHECK(sender.paces.is_contested(sender.now));
   CHECK(!sender.paces.is_contested(sender.now + kDefaultTuning.contest_time));
+}
+
+TEST_CASE("a chunk that is quicker than usual earns the next, before or after the others") {
+  for (const bool is_first : {true, false}) {
+    Paces paces(kDefaultTuning);
+    Pace quick, usual;
+    Time now{};
+    const auto send = [&](Pace& pace, Duration time) {
+      pace.on_started(1, now);
+      pace.take(1);
+      paces.on_confirmed(pace, 1, now += time);
+    };
+
+    if (is_first) send(quick, milliseconds(50));
+    for (int i = 0; i < 4; ++i) send(usual, seconds(1));
+    is_first ? paces.reconsider(quick) : send(quick, milliseconds(50));
+    paces.reconsider(usual);
+    CHECK(quick.skips_line());
+    CHECK(!usual.skips_line());
+    CHECK(paces.slow() == 0);
+  }
 }
 
 TEST_CASE("one lucky chunk makes nobody slow") {
@@ -84,6 +104,7 @@ TEST_CASE("a slow neighbour that keeps up twice is fast") {
 TEST_CASE("slots are opened only as far as the uplink has room") {
   CHECK(probe_of(100e6).slots() >= 60);
   CHECK(probe_of(100e6).has_room());
+  CHECK(probe_of(100e6, false).slots() == 0);
   CHECK(probe_of(5e6).slots() == 0);
   CHECK(!probe_of(5e6).has_room());
 }

@@ -559,6 +559,18 @@ TEST_CASE("fast hosts do not wait behind slow ones, which finish near their own 
   CHECK(one.report.all.max < 1.5 * 256 * kMinChunkBytes / 1e5);
 }
 
+TEST_CASE("a fast latecomer does not wait behind slow hosts, however small the content") {
+  for (const std::uint64_t chunks : {32, 128}) {
+    const Run one = run(small([&](Scenario& s) {
+      s.size_bytes = chunks * kMinChunkBytes;
+      s.slow = 0.9;
+      s.slow_rate = 2e4;
+      s.head_start = seconds(8);
+    }));
+    CHECK(one.report.healthy.max < 3 * static_cast<double>(chunks * kMinChunkBytes) / 1e6);
+  }
+}
+
 TEST_CASE("the search notices a host that waits beside an idle source") {
   Scenario scenario = small([](Scenario& s) {
     s.peers = 40;
@@ -594,5 +606,17 @@ TEST_CASE("a long transfer uses the faster of two networks") {
       s.second_rate = second;
     }));
     CHECK(one.report.all.max < 1.3 * 2000 * kMinChunkBytes / std::max(second, 1e6));
+  }
+}
+
+TEST_CASE("a crowd that has met in one network moves to a faster one, and not to a slower one") {
+  for (const double second : {1e5, 1e7}) {
+    const Run one = run(small([&](Scenario& s) {
+      s.size_bytes = 1000 * kMinChunkBytes;
+      s.direct = false;
+      s.second_share = 1;
+      s.second_rate = second;
+    }));
+    CHECK(one.report.all.max < (second > 1e6 ? 0.3 : 1.2) * 1000 * kMinChunkBytes / 1e6);
   }
 }

@@ -179,3 +179,32 @@ TEST_CASE("the site index agrees with a plain map under random changes") {
     REQUIRE(std::ranges::is_permutation(index.sample(slot, 20, random), expected));
   }
 }
+
+TEST_CASE("a source's further addresses go to peers that may need them, and can mean that host") {
+  const Endpoint listed = endpoint("[2001:db8::1]:7947");
+  const Endpoint open = endpoint("198.51.100.1:7947"), inner = lan(1);
+  const auto told = [&](bool trusts, const IpAddress& asker, bool starves) {
+    SiteOwner sites({.trust_advertised = trusts});
+    Announce announce = announce_of(kSwarm, Event::kCompleted, 7947, 0);
+    announce.reachable = true;
+    announce.others = {open, inner, endpoint("127.0.0.1:7947")};
+    REQUIRE(decode(encode(announce)).value() == Message(announce));
+    sites.owner.on_connected(1, peer_id(1), listed.address, kStart);
+    sites.send(1, announce);
+
+    announce = announce_of(kSwarm, Event::kStarted, 7947, 9);
+    announce.reachable = false;
+    sites.owner.on_connected(2, peer_id(2), asker, kStart);
+    sites.send(2, announce);
+    announce.starving = true;
+    announce.event = Event::kNone;
+    if (starves) sites.send(2, announce);
+    return sites.told_public[2];
+  };
+
+  CHECK(told(true, host(2), false) == EndpointSet{listed, open, inner});
+  CHECK(told(true, kSiteA, false) == EndpointSet{listed, open});
+  CHECK(told(true, address("2001:db8::2"), false) == EndpointSet{listed});
+  CHECK(told(true, address("2001:db8::2"), true) == EndpointSet{listed, open});
+  CHECK(told(false, host(2), true) == EndpointSet{listed});
+}

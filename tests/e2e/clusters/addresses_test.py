@@ -1,6 +1,7 @@
 """Hosts with several addresses, and paths that fail. Each host is a network namespace."""
 
 import pathlib
+import re
 import unittest
 
 from tests.e2e.clusters.sites_test import MISSING, Namespace
@@ -36,11 +37,44 @@ class Addresses(Hosts):
         wait_until(lambda: self.second.received() > MIB // 8, "data flows", fetch)
         return fetch
 
-    def test_a_fetch_finds_the_faster_network(self):
+    def add_fast_network(self):
         self.first.shell(f"""ip link add fast up type veth peer name fast netns {self.second.pid}; ip addr add 10.2.0.2/24 dev fast
             tc qdisc add dev uplink root tbf rate 4mbit burst 8kb latency 100ms""")
         self.second.shell("ip addr add 10.2.0.3/24 dev fast; ip link set fast up")
         self.source = self.random_file("large", 32 * MIB)
+
+    def start_tracker(self, host):
+        """Returns the flags for its cluster key."""
+        key = ["--cluster-key", self.folder / "key"]
+        self.assertEqual(self.run_p2p("keygen", "-o", key[1]).wait(), OK)
+        host.start(BINARY, "tracker", "--listen", ":7000", *key).first_line()
+        return key
+
+    def drop_seeders_from_link(self):
+        """As in the link of a replica, only the tracker can then name a holder."""
+        self.link = re.sub(r"/s=[^/#]*", "", self.link)
+        self.assertNotIn("10.1.0.2", self.link)
+
+    def test_a_fetch_finds_a_faster_network_that_nobody_has_listed(self):
+        self.add_fast_network()
+        key = self.start_tracker(self.second)
+        self.start_seeder("--tracker", "10.1.0.3:7000", *key)
+        self.drop_seeders_from_link()
+        self.assert_fetched(self.start_fetch(*key), self.source, self.target)
+        self.assertLess(self.second.received(), 16 * MIB)
+
+    @unittest.skipUnless(pathlib.Path("/proc/sys/net/ipv6").exists(), "this system has no IPv6")
+    def test_a_host_without_ipv6_reaches_a_holder_that_is_listed_by_ipv6(self):
+        self.router.shell("ip addr add 2001:db8::1/64 dev lan nodad")
+        self.first.shell("ip addr add 2001:db8::2/64 dev uplink nodad")
+        self.second.shell("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c tcp flags == syn drop'")
+        key = self.start_tracker(self.router)
+        self.start_seeder("--tracker", "[2001:db8::1]:7000", *key)
+        self.drop_seeders_from_link()
+        self.assert_fetched(self.start_fetch("--tracker", "10.1.0.1:7000", *key), self.source, self.target)
+
+    def test_a_fetch_finds_the_faster_network(self):
+        self.add_fast_network()
         self.start_seeder()
         self.assert_fetched(self.start_fetch(), self.source, self.target)
         self.assertLess(self.second.received(), 16 * MIB)
@@ -73,9 +107,7 @@ class Addresses(Hosts):
     def test_an_ipv4_listener_is_listed_by_ipv4_at_a_tracker_with_ipv6(self):
         for host, number in ((self.first, 2), (self.second, 3)):
             host.shell(f"ip addr add 2001:db8::{number}/64 dev uplink nodad")
-        key = ["--cluster-key", self.folder / "key"]
-        self.assertEqual(self.run_p2p("keygen", "-o", key[1]).wait(), OK)
-        self.second.start(BINARY, "tracker", "--listen", ":7000", *key).first_line()
+        key = self.start_tracker(self.second)
         self.start_seeder("--listen", "0.0.0.0:7947", "--tracker", "[2001:db8::3]:7000", *key)
         wait_until(lambda: "10.1.0.2:7947" in self.second.run(BINARY, "lookup", self.link, "--no-agent", *key), "the seeder is listed")
 

@@ -153,6 +153,9 @@ Scenario unequal_fleet(std::uint64_t seed, Random random) {
   s.slow = short_share(0.5 + 0.45 * random.unit());
   s.slow_rate = whole(s.up / (10 + 50 * random.unit()));
   if (random.chance(0.7)) s.head_start = whole_us(30 * random.unit());
+  // A small content has no search before its first chunks have arrived.
+  if (s.size_bytes <= 128 * kMinChunkBytes)
+    s.head_start += whole_us(3 * kMinChunkBytes / s.slow_rate);
   s.direct = random.chance(0.5);
   return s;
 }
