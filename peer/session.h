@@ -143,7 +143,7 @@ class Session {
   // A neighbour lacks chunks.
   bool is_needed() const { return swarm_ && swarm_->has_incomplete_neighbour(); }
   // There is evidence that a source sends, and that its data will reach this host.
-  bool has_live_source(Time now) const { return now < supply_.alive_until(); }
+  bool has_live_source(Time now) const;
   // A source has just said that its uplink could carry more.
   bool has_source_room(Time now) const { return supply_.room_age(now).has_value(); }
   // An owner has listed a complete peer that this host has yet to try.
@@ -169,6 +169,7 @@ class Session {
 
   // session_neighbours.cc. Each function that may end a connection invalidates its reference.
   bool dial(Time now);
+  bool is_crowded_source(const PeerConnection& dial, Duration least, Time now) const;
   void send_join(const PeerConnection& to, bool is_extra = false);
   void on_join(PeerConnection& connection, const Join& join, Time now);
   void on_extra_join(PeerConnection& connection, Time now);

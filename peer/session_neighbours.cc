@@ -15,6 +15,8 @@ constexpr Duration kMinPeersInterval = std::chrono::seconds(5);
 constexpr std::size_t kPeersInSourceRefusal = 3;
 // A handshake that takes this long has waited in the queue of a full link.
 constexpr Duration kCrowdedHandshake = std::chrono::seconds(1);
+// The transport waits this long for a handshake only if TCP's has taken hundreds of milliseconds.
+constexpr Duration kCrowdedDial = std::chrono::seconds(11);
 constexpr double kMinFlowLimit = 4e6;  // bytes a second
 // Peers are counted up to this many.
 constexpr std::size_t kMaxMet = 100'000;
@@ -97,6 +99,21 @@ bool Session::is_dialling() const {
   });
 }
 
+// A hung peer at the end of a long path looks the same, so only its first dials count.
+bool Session::is_crowded_source(const PeerConnection& dial, Duration least, Time now) const {
+  if (!dial.dialled || now - dial.since < least) return false;
+  const Address* const address = addresses_.find(*dial.dialled);
+  return address != nullptr && address->may_be_source && address->failures < kMaxFailures;
+}
+
+bool Session::has_live_source(Time now) const {
+  return now < supply_.alive_until() ||
+         std::ranges::any_of(connections_.ids(), [&](ConnectionId id) {
+           const PeerConnection& each = *connections_.find(id);
+           return each.stage == Stage::kDialling && is_crowded_source(each, kCrowdedDial, now);
+         });
+}
+
 // --- joining
 
 void Session::on_opened(ConnectionId id, const Remote& remote, Time now) {
@@ -109,11 +126,8 @@ void Session::on_opened(ConnectionId id, const Remote& remote, Time now) {
   connection->stage = Stage::kOpen;
   connection->remote = remote;
   // A crowd can delay a source's refusal for longer than the stall timeout.
-  if (const Address* const address =
-          connection->dialled ? addresses_.find(*connection->dialled) : nullptr;
-      address != nullptr && address->may_be_source && address->failures < kMaxFailures &&
-      now - connection->since >= kCrowdedHandshake)
-    supply_.on_refused(address->endpoint, now);
+  if (is_crowded_source(*connection, kCrowdedHandshake, now))
+    supply_.on_refused(*connection->dialled, now);
   send_join(*connection, !connection->dialled);
   // This saves a round trip. A peer that refuses the Join does not read the request.
   if (!swarm_) manifest_fetch_.on_connected(id, now);
