@@ -8,7 +8,7 @@ namespace p2p::peer {
 namespace {
 
 // For each Tuning::rate_interval.
-constexpr float kForgiveness = 0.9F;
+constexpr float kForgiveness = 0.98F;
 
 bool may_ask(const Neighbour& neighbour, Time now) {
   return neighbour.ready && neighbour.use <= ConnectionUse::kDialledExtra &&
@@ -157,14 +157,16 @@ void Requester::fill_window(Time now) {
   }
 }
 
-// Requests that wait at slow neighbours may fill the window, while a seeder would send at once.
+// Requests that wait at slow neighbours may fill the window, while a seeder would send at once. A
+// busy seeder is asked now and then, or it could never find out that this host is fast.
 void Requester::ask_ready_seeder(Time now) {
   const Neighbourhood& neighbours = state_.neighbours;
   if (neighbours.seeders() == 0 || neighbours.fetchers() == 0 || ledger_.anys() > 0) return;
   if (claim_.is_shared() || has_local_ || only_reading_ || !has_memory()) return;
 
   for (const auto& each : neighbours.all()) {
-    if (each->role != Role::kSeeder || each->load > 0 || !each->asks.empty()) continue;
+    if (each->role != Role::kSeeder || !each->asks.empty()) continue;
+    if (each->load > 0 && now - each->last_gain < 2 * tuning_.contest_time) continue;
     if (may_ask(*each, now) && pick(*each) == kAnyChunk && claim_.acquire(each->peer, now))
       return request(*each, kAnyChunk, now);
   }
@@ -215,12 +217,10 @@ Requester::Avoidance Requester::avoidance(Time now) const {
   if (state_.neighbours.seeders() == 0) return found;
   for (const auto& each : state_.neighbours.all()) {
     if (each->role != Role::kSeeder || each->best_interval == 0 || !may_ask(*each, now)) continue;
-    found.has_room |= each->has_room;
-    // If the source has room, only our own uploads can have delayed our requests.
-    if (each->has_room || !is_late(*each))
-      found.interval =
-          std::min(found.interval,
-                   tuning_.avoided_ratio * (each->has_room ? each->best_interval : each->interval));
+    // Our own uploads may have delayed its chunks, so its best time counts most.
+    const double busy = each->has_room ? 0 : tuning_.slow_ratio * each->interval;
+    const double interval = std::max(tuning_.avoided_ratio * each->best_interval, busy);
+    if (interval < found.interval) found = {interval, each.get()};
   }
   found.interval = std::max(found.interval, to_seconds(tuning_.min_slow_time));
 
@@ -236,20 +236,19 @@ bool Requester::Avoidance::covers(const Neighbour& neighbour, Time now) const {
   if (neighbour.role == Role::kReader) return false;
   if (neighbour.role == Role::kSeeder) return neighbour.best_interval > interval;
   if (interval_of(neighbour, now) > interval) return true;
-  if (neighbour.interval > 0 || neighbour.is_introduced || interval == HUGE_VAL) return false;
-  return avoids_unknown || !neighbour.asks.empty();  // one request measures it
+  if (neighbour.best_interval > 0 || interval == HUGE_VAL) return false;
+  // One request measures it.
+  return !neighbour.asks.empty() ||
+         (avoids_unknown && neighbour.interval == 0 && !neighbour.is_introduced);
 }
 
-// Beside a source with room, it withdraws requests that would keep a thin uplink full for seconds.
+// Withdraws requests that would keep a thin uplink full for seconds.
 void Requester::review_avoided(Time now) {
   const Avoidance avoided = avoidance(now);
   for (const auto& neighbour : state_.neighbours.all()) {
-    if (!avoided.has_room) {
-      // The source may need the help, and one stall must not rule a neighbour out for good.
-      if (neighbour->asks.empty() && neighbour->interval > avoided.interval)
-        neighbour->interval *= kForgiveness;
-      continue;
-    }
+    // One stall must not rule a neighbour out for good.
+    if (neighbour->asks.empty() && neighbour->interval > avoided.interval)
+      neighbour->interval *= kForgiveness;
     if (neighbour->role != Role::kFetcher || interval_of(*neighbour, now) <= avoided.interval)
       continue;
     neighbour->interval = static_cast<float>(interval_of(*neighbour, now));
@@ -259,6 +258,10 @@ void Requester::review_avoided(Time now) {
       if (chunk == kAnyChunk || ask.cancelled || 2 * ask.received_bytes > ask.bytes) continue;
       ledger_.cancel(*neighbour, ask, now);
       ledger_.reopen(chunk);
+      // The next slow neighbour would look less loaded than the seeder, and so on for ever.
+      Neighbour& seeder = *avoided.seeder;
+      if (!ledger_.taken().test(chunk) && may_ask_too(seeder, now) && !seeder.find_ask(chunk))
+        request(seeder, chunk, now);
     }
   }
 }
@@ -295,7 +298,7 @@ Neighbour* Requester::other_source(const Neighbour& first, ChunkIndex chunk, Tim
   Neighbour* best = nullptr;
   for (const auto& neighbour : state_.neighbours.all()) {
     if (neighbour.get() == &first || !may_ask_too(*neighbour, now)) continue;
-    if (first.role == Role::kSeeder && avoided.has_room &&
+    if (first.role == Role::kSeeder &&
         neighbour->interval > std::max<double>(avoided.interval, interval_of(first, now)))
       continue;
     if (!neighbour->have.test(chunk) || neighbour->find_ask(chunk)) continue;

@@ -59,9 +59,9 @@ class Requester {
   struct Avoidance {
     bool covers(const Neighbour& neighbour, Time now) const;
 
-    double interval = HUGE_VAL;  // from which on a neighbour is avoided
+    double interval = HUGE_VAL;   // from which on a neighbour is avoided
+    Neighbour* seeder = nullptr;  // that sets it
     bool avoids_unknown = false;
-    bool has_room = false;  // a seeder's uplink
   };
 
   Avoidance avoidance(Time now) const;

@@ -180,7 +180,9 @@ UploadQueue::Space UploadQueue::space(Time now) const {
   std::uint32_t used = 0, trials = 0;
   for (const Slot& slot : slots_used_) {
     trials += slot.is_trial;
-    used += !(space.is_contested && slot.client->pace.is_slow());
+    // Many fast neighbours would otherwise keep all slots from those that are not measured yet.
+    const Pace& pace = slot.client->pace;
+    used += !space.is_contested || !(pace.is_slow() || (pace.is_fast() && !paces_.are_most_slow()));
   }
   space.has_slot = used < open_slots();
   space.has_trial_slot = untried_ > 0 && trials < trial_slots_;
