@@ -410,7 +410,8 @@ bool Owner::is_self(const SwarmId& swarm, const PeerId& peer) const {
 Endpoint Owner::endpoint_of(const Connection& connection, const Announce& announce) const {
   const IpAddress& observed = connection.observed;
   // Port 0 says that nobody should dial, whatever is advertised.
-  if (config_.trust_advertised && announce.port != 0) {
+  const bool is_trusted = config_.trust_advertised || trusted_swarms_.contains(announce.swarm);
+  if (is_trusted && announce.port != 0) {
     const Endpoint* best = best_of(announce.advertised, [&](const IpAddress& address) {
       if (address.is_loopback()) return observed.is_loopback() ? 1 : 0;
       return same_family(address, observed) ? 3 : 2;

@@ -76,6 +76,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <variant>
 #include <vector>
@@ -256,7 +257,12 @@ class Owner {
   void set_self(const SwarmId& swarm, const PeerId& self, std::vector<Endpoint> endpoints,
                 bool complete, std::string zone = {}, std::uint16_t have_permille = 0);
 
-  void forget_self(const SwarmId& swarm) { selves_.erase(swarm); }
+  void forget_self(const SwarmId& swarm) {
+    selves_.erase(swarm);
+    trusted_swarms_.erase(swarm);
+  }
+  // As OwnerConfig::trust_advertised, for one swarm until forget_self().
+  void trust_advertised_in(const SwarmId& swarm) { trusted_swarms_.insert(swarm); }
   // Whether the shell handles replica streams. Otherwise the owner closes them.
   void set_keeps_replicas(bool keeps) { keeps_replicas_ = keeps; }
 
@@ -416,6 +422,7 @@ class Owner {
   // When each connection is looked at: in order of time, not of when they become useless.
   std::deque<std::pair<Time, ConnectionId>> looks_;
   absl::flat_hash_map<SwarmId, Self> selves_;
+  std::set<SwarmId> trusted_swarms_;
   absl::flat_hash_map<SwarmId, Followed> followed_;
   absl::flat_hash_map<IpAddress, std::size_t> follows_of_;  // by founder
   Time unshared_told_ = Time::min();

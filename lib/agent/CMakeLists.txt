@@ -10,6 +10,7 @@ add_library(p2p_agent STATIC
   grant.cc
   grant_service.cc
   http.cc
+  private_service.cc
   queries.cc
   read_channel.cc
   requests.cc

@@ -13,6 +13,8 @@
 #include "base/text.h"
 #include "content/chunk_proofs.h"
 #include "content/zeros.h"
+#include "crypto/digest.h"
+#include "os/resources.h"
 #include "storage/download/journal.h"
 #include "storage/files/file_set.h"
 #include "storage/reuse/shared_files.h"
@@ -26,6 +28,34 @@ constexpr Duration kOfferTimeout = std::chrono::milliseconds(20);
 Error invalid_target_result() {
   return malformed_error("invalid response from the command that writes the target");
 }
+
+// Fills `out` with the result of `call`.
+Status read_from(const std::weak_ptr<TargetCaller>& channel, TargetCall call, MutableBytes out) {
+  const auto caller = channel.lock();
+  if (!caller) return command_has_ended();
+
+  call.bytes = static_cast<std::uint32_t>(out.size());
+  return caller->call(call, {}, {}, [&](ByteView result) -> Status {
+    if (result.size() != out.size()) return invalid_target_result();
+    std::copy(result.begin(), result.end(), out.begin());
+    return {};
+  });
+}
+
+class CommandSource final : public ChunkReader {
+ public:
+  CommandSource(std::weak_ptr<TargetCaller> caller, const ContentId& content)
+      : caller_(std::move(caller)), mount_(mount_of_command(content)) {}
+
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    return read_from(caller_, {TargetCall::Op::kRead, chunk, offset}, out);
+  }
+  const MountPoint& mount() const override { return mount_; }
+
+ private:
+  const std::weak_ptr<TargetCaller> caller_;
+  const MountPoint mount_;
+};
 
 // Reads the chunks that the command has written, without a call for each. That fails if the agent's
 // user may not read the files.
@@ -73,15 +103,9 @@ class EarlierBytes final : public ByteSource {
 
   void read(Read, std::uint64_t offset, std::size_t bytes, Done done) override {
     const TargetCall call{TargetCall::Op::kReadEarlier, static_cast<std::uint32_t>(offset >> 32),
-                          static_cast<std::uint32_t>(offset), static_cast<std::uint32_t>(bytes)};
-    Bytes data;
-    const auto take = [&](ByteView result) -> Status {
-      if (result.size() != bytes) return invalid_target_result();
-      data.assign(result.begin(), result.end());
-      return {};
-    };
-    const auto caller = caller_.lock();
-    const Status read = caller ? caller->call(call, {}, {}, take) : command_has_ended();
+                          static_cast<std::uint32_t>(offset)};
+    Bytes data(bytes);
+    const Status read = read_from(caller_, call, data);
     read ? done(ByteView(data)) : done(read.error());
   }
   void cancel(Read) override {}
@@ -96,13 +120,14 @@ class CommandStore final : public DownloadStore {
   using Op = TargetCall::Op;
 
   CommandStore(std::weak_ptr<TargetCaller> caller, std::shared_ptr<const Manifest> manifest,
-               const ContentId& content, std::shared_ptr<ChunkProofs> proofs)
+               const ContentId& content, std::shared_ptr<ChunkProofs> proofs, bool is_private)
       : caller_(std::move(caller)),
         manifest_(std::move(manifest)),
         content_(content),
         proofs_(std::move(proofs)),
         zeros_(zero_chunks(*manifest_)),
-        mount_(absl::StrCat("/proc/p2p/", content.hex())) {}
+        mount_(mount_of_command(content)),
+        is_private_(is_private) {}
 
   Status open(const StoreOptions& options) {
     (void)await_writes();  // those of an earlier download
@@ -134,7 +159,7 @@ class CommandStore final : public DownloadStore {
         resumed_.reset(i);
     if (options.shared && proofs_) adopt_held(options.shared->hashes);
 
-    if (options.part) P2P_TRY(request_part());
+    if (options.part || is_private_) P2P_TRY(request_part());
     Bitfield wanted = part_ ? part_->chunks(*manifest_) : Bitfield(resumed_.size(), true);
     missing_ = (wanted -= resumed_).count();
     return {};
@@ -151,7 +176,6 @@ class CommandStore final : public DownloadStore {
   Bitfield dropped() const override {
     return part_ ? chunks_of_others(*manifest_, *part_) : Bitfield();
   }
-  // A name of its own gives it threads of its own, so a suspended command delays no other content.
   const MountPoint& mount() const override { return mount_; }
 
   // The download goes on while the command writes, so a failure may be that of an earlier chunk.
@@ -162,7 +186,7 @@ class CommandStore final : public DownloadStore {
     const bool is_stored = !zeros_.test(chunk);
     const Bytes proof = proven ? encode_proof_record(content_, chunk, *proven) : Bytes();
     P2P_ASSIGN(const auto caller, channel());
-    if (is_stored && !has_written_.exchange(true)) {
+    if (is_stored && !is_private_ && !has_written_.exchange(true)) {
       Fd staged;
       P2P_TRY(caller->call({Op::kWrite, chunk, TargetCall::kWantsStaged}, bytes, proof, nullptr,
                            &staged));
@@ -180,12 +204,9 @@ class CommandStore final : public DownloadStore {
     if (held_.test(chunk)) return held_files_->read(chunk, offset, out);
     (void)await_writes(chunk);  // the failure of another chunk is no damage
     if (staged_.read(chunk, offset, out)) return {};
-    return call({Op::kRead, chunk, offset, static_cast<std::uint32_t>(out.size())}, {}, {},
-                [&](ByteView result) -> Status {
-                  if (result.size() != out.size()) return invalid_target_result();
-                  std::copy(result.begin(), result.end(), out.begin());
-                  return {};
-                });
+    Status got = read_from(caller_, {Op::kRead, chunk, offset}, out);
+    // The agent logs this error, which may have a path.
+    return got || !is_private_ ? got : got.error().reworded("a private copy cannot be read");
   }
 
   Status checkpoint(const Bitfield& verified) override {
@@ -204,6 +225,8 @@ class CommandStore final : public DownloadStore {
     staged_.close();
     P2P_TRY(await_writes());
     P2P_TRY(call({Op::kCommit}));
+    if (is_private_) return {};
+
     auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
     if (files) (*files)->keep_no_descriptors();
     const std::unique_lock lock(mutex_);
@@ -266,6 +289,7 @@ class CommandStore final : public DownloadStore {
   const std::shared_ptr<ChunkProofs> proofs_;
   const Bitfield zeros_;
   const MountPoint mount_;
+  const bool is_private_;
   Bitfield resumed_, held_{zeros_.size()};
   std::optional<Part> part_;
   std::vector<OlderSize> earlier_;
@@ -279,6 +303,10 @@ class CommandStore final : public DownloadStore {
 };
 
 }  // namespace
+
+MountPoint mount_of_command(const ContentId& content) {
+  return absl::StrCat("/proc/p2p/", content.hex());
+}
 
 bool CommandTarget::connect(Fd socket) {
   const std::lock_guard lock(mutex_);
@@ -301,10 +329,31 @@ std::shared_ptr<TargetCaller> CommandTarget::caller() {
 Result<std::unique_ptr<DownloadStore>> CommandTarget::open(std::shared_ptr<const Manifest> manifest,
                                                            const ContentId& content,
                                                            const StoreOptions& options) {
-  auto store =
-      std::make_unique<CommandStore>(caller(), std::move(manifest), content, options.proofs);
+  auto store = std::make_unique<CommandStore>(caller(), std::move(manifest), content,
+                                              options.proofs, use_ == Use::kPrivate);
   P2P_TRY(store->open(options));
   return std::unique_ptr<DownloadStore>(std::move(store));
+}
+
+Result<net::ContentIo> CommandTarget::open_source(const ContentId& content,
+                                                  std::uint64_t manifest_bytes) {
+  if (manifest_bytes > kMaxManifestBytes) return invalid_target_result();
+  P2P_TRY(check_manifest_memory(0, manifest_bytes, own_resources().memory_bytes));
+
+  Bytes encoded;
+  while (encoded.size() < manifest_bytes) {
+    const auto at = static_cast<std::uint32_t>(encoded.size());
+    encoded.resize(std::min<std::uint64_t>(manifest_bytes, std::uint64_t{at} + kMaxChunkBytes));
+    P2P_TRY(read_from(caller(), {TargetCall::Op::kReadManifest, 0, at},
+                      MutableBytes(encoded).subspan(at)));
+  }
+  if (content_id_of(encoded) != content) return invalid_target_result();
+
+  P2P_ASSIGN(Manifest decoded, decode_manifest(encoded));
+  const auto manifest = std::make_shared<const Manifest>(std::move(decoded));
+  return net::ContentIo{manifest, manifest->layout(),
+                        std::make_shared<CommandSource>(caller(), content), nullptr,
+                        std::move(encoded)};
 }
 
 // Each wait that fails is the last until the target has taken a chunk without one.

@@ -87,10 +87,11 @@ class FetchSession : public Session {
     if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
     if (fetch.older) older_sizes_ = *fetch.older;
     request_.accepts_only_copy = !fetch.store_only.value_or(false);
+    const bool is_only_copy =
+        fetch.only_copy && request_.demand == engine::Demand::kNow && notes_.chunk_ranges.empty();
     if (!request_.detach && request_.accepts_only_copy)
       notes_.remote_target = target_ = std::make_shared<CommandTarget>(
-          fetch.only_copy && request_.demand == engine::Demand::kNow &&
-          notes_.chunk_ranges.empty());
+          is_only_copy ? CommandTarget::Use::kOnlyCopy : CommandTarget::Use::kCopy);
     takes_served_ = is_url && fetch.served;
     if (fetch.older || compares_ || takes_served_)
       send("supply", {token_});

@@ -1,6 +1,7 @@
 #include "agent/requests.h"
 
 #include "agent/fetch_json.h"
+#include "agent/private_service.h"
 #include "base/json.h"
 #include "base/too_old.h"
 #include "base/version.h"
@@ -58,7 +59,7 @@ Requests own_requests() {
                   GrantRequest, RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest,
                   ReplicasRequest, HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
                   MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest,
-                  UpdatedRequest>();
+                  UpdatedRequest, PrivateTransferRequest, PrivateTargetRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   // A command of 0.8.0 does not use an agent that lacks these keys. They have no effect here.

@@ -37,6 +37,8 @@ struct TargetCall {
     kDiscard,  // may take the only chunks to forget
     kPart,  // only for some files of a link: returns the entries of Store::part(), if there is one
     kReadEarlier,  // reads from join_older(), at the offset whose upper half is `chunk`
+    // A command that seeds takes only this and kRead.
+    kReadManifest,  // returns `bytes` of the encoded manifest from `offset` on
   };
   // As the chunk of kOpen: if the target has older versions, a NUL and their OlderSizes in JSON
   // follow the path.

@@ -8,6 +8,7 @@ add_library(p2p_client STATIC
   grant_client.cc
   job.cc
   mount_cache.cc
+  private_engine.cc
   query_client.cc
   seed_run.cc
   shared_disk.cc

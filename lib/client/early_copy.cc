@@ -23,8 +23,6 @@
 namespace p2p::client {
 namespace {
 
-// Writes, reads for peers and a checkpoint run side by side.
-constexpr unsigned kOnlyCopyThreads = 6;
 constexpr std::uint64_t kSpaceCheckBytes = std::uint64_t{64} * 1024 * 1024;
 
 Error invalid_target_call() {
@@ -51,9 +49,14 @@ class OnlyCopy {
  public:
   using Op = agent::TargetCall::Op;
 
-  OnlyCopy(const engine::Target& target, const PartPatterns& part,
-           const RequestSpace& request_space, std::stop_token stop)
-      : target_(target), part_(part), request_space_(request_space), stop_(std::move(stop)) {}
+  // `private_handlers` is null unless the transfer is private.
+  OnlyCopy(const engine::Target& target, const PartPatterns& part, RequestSpace request_space,
+           const PrivateCopyHandlers* private_handlers, std::stop_token stop)
+      : target_(target),
+        part_(part),
+        request_space_(std::move(request_space)),
+        private_(private_handlers),
+        stop_(std::move(stop)) {}
 
   Result<std::size_t> handle(const agent::TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
@@ -90,6 +93,7 @@ class OnlyCopy {
     agent::TargetOpening opening{};
     std::memcpy(&opening, slot.data(), sizeof opening);
     P2P_ASSIGN(Manifest manifest, decode_manifest(std::exchange(encoded_, {})));
+    if (private_ != nullptr) P2P_TRY(private_->check(manifest));
     layout_ = manifest.layout();
     content_.bytes = opening.content;
     proofs_ = opening.has_proofs != 0
@@ -99,20 +103,20 @@ class OnlyCopy {
     options.resume_job.stop = stop_;
     options.resumes = opening.resumes != 0;
     options.trusts_journal = false;
-    options.is_read_by_name = true;
+    options.is_read_by_name = private_ == nullptr;
     options.edition = opening.edition;
     options.proofs = proofs_;
     if (!part_.empty()) options.part = part_;
     if (const auto& copy = target_.placement.url_copy) options.ids = copy->ids_in(manifest);
-    options.make_space = [request_space = request_space_, stop = stop_](
-                             const std::filesystem::path& target, std::uint64_t bytes) {
-      (void)wait_for_space(request_space, target, bytes, stop);
-    };
+    if (request_space_)
+      options.make_space = [request_space = request_space_, stop = stop_](
+                               const std::filesystem::path& target, std::uint64_t bytes) {
+        (void)wait_for_space(request_space, target, bytes, stop);
+      };
     store_.reset();  // that of an earlier download holds the lock
     failure_ = {};
-    P2P_ASSIGN(store_,
-               engine::open_target(target_, std::make_shared<const Manifest>(std::move(manifest)),
-                                   content_, options));
+    manifest_ = std::make_shared<const Manifest>(std::move(manifest));
+    P2P_ASSIGN(store_, engine::open_target(target_, manifest_, content_, options));
     std::error_code ignored;
     std::string rest = std::filesystem::weakly_canonical(
         std::filesystem::absolute(store_->target(), ignored), ignored);
@@ -164,6 +168,7 @@ class OnlyCopy {
     } else if (call.op == Op::kCommit) {
       P2P_TRY(store_->commit());
       is_placed_ = true;
+      if (private_ != nullptr) private_->on_placed({store_, manifest_});
     } else {
       P2P_TRY(call.op == Op::kDiscard ? store_->discard() : invalid_target_call());
     }
@@ -178,11 +183,13 @@ class OnlyCopy {
 
   const engine::Target& target_;
   const PartPatterns& part_;
-  const RequestSpace& request_space_;
+  const RequestSpace request_space_;
+  const PrivateCopyHandlers* const private_;
   const std::stop_token stop_;
   std::atomic<bool> is_placed_ = false;
   std::shared_mutex mutex_;  // guards the rest
   Bytes encoded_;
+  std::shared_ptr<const Manifest> manifest_;
   Layout layout_;
   ContentId content_;
   std::shared_ptr<ChunkProofs> proofs_;
@@ -288,10 +295,21 @@ Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatter
                                   const RequestSpace& request_space, const ConnectTarget& connect,
                                   const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
-  OnlyCopy copy(target, part, request_space, stop);
+  OnlyCopy copy(target, part, request_space, nullptr, stop);
   agent::serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy),
                             stop, std::bind_front(&OnlyCopy::open_staged, &copy));
   return copy.outcome();
+}
+
+Status serve_private_copy(const engine::Target& target, const PartPatterns& part,
+                          const PrivateCopyHandlers& handlers, const ConnectTarget& connect,
+                          const std::stop_token& stop) {
+  P2P_ASSIGN(const Fd socket, connect());
+  OnlyCopy copy(target, part, nullptr, &handlers, stop);
+  agent::serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy),
+                            stop);
+  const auto outcome = copy.outcome();
+  return outcome ? Status() : outcome.error().on(Side::kTarget);
 }
 
 }  // namespace p2p::client

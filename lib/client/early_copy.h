@@ -8,6 +8,9 @@ namespace p2p::client {
 // A smaller content is copied after its download, which takes no longer than setting this up.
 inline constexpr std::uint64_t kMinEarlyCopyBytes = std::uint64_t{16} * 1024 * 1024;
 
+// Writes, reads for peers and a checkpoint run side by side.
+inline constexpr unsigned kOnlyCopyThreads = 6;
+
 struct EarlyCopy {
   std::shared_ptr<Store> store;  // null if nothing was written
   Bitfield written = {};
@@ -29,5 +32,22 @@ EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
 Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,
                                   const RequestSpace& request_space, const ConnectTarget& connect,
                                   const std::stop_token& stop);
+
+struct PlacedCopy {
+  std::shared_ptr<const Store> store;
+  std::shared_ptr<const Manifest> manifest;
+};
+
+// Both run on the channel's threads.
+struct PrivateCopyHandlers {
+  std::function<Status(const Manifest&)> check;  // before the target is opened
+  std::function<void(const PlacedCopy&)> on_placed;
+};
+
+// The same for a private transfer, which goes on reading the target after the commit. The agent
+// gets no descriptor of a file.
+Status serve_private_copy(const engine::Target& target, const PartPatterns& part,
+                          const PrivateCopyHandlers& handlers, const ConnectTarget& connect,
+                          const std::stop_token& stop);
 
 }  // namespace p2p::client

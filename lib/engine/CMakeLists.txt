@@ -39,6 +39,7 @@ add_library(p2p_engine STATIC
   network.cc
   notes.cc
   places.cc
+  private_transfers.cc
   read_ahead.cc
   reader.cc
   recovery.cc

@@ -1,5 +1,6 @@
 #include "engine/access.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "crypto/sha256.h"
@@ -46,7 +47,14 @@ bool follow_keys(EntryRecord& record, const Network& network) {
   return std::exchange(record.psk, keys[0]) != keys[0] || was_open;
 }
 
+bool is_shared_secret(const Secret& secret, const Network& network) {
+  return is_cluster_key(secret, network) || secret == open_blob_key() ||
+         secret == open_tracker_key();
+}
+
 Status check_link(const Link& link, const Network& network) {
+  if (link.secret && std::ranges::count(network.private_secrets, *link.secret) > 0)
+    return exists_error(Cause::kInUse, "a running `p2p cp` uses the secret of this link");
   if (link.secret || !network.config().cluster_keys.empty()) return {};
   return malformed_error(
       "the link has no secret after '#'; copy the whole link, or start the agent with the "

@@ -34,7 +34,11 @@ std::string_view access_name(Access access);
 // nobody. Returns whether the hosts that may fetch it have changed.
 bool follow_keys(EntryRecord& record, const Network& network);
 
-// kMalformed for a link without a secret on an agent without a cluster key.
+// Whether it is a cluster key, or one that all hosts know.
+bool is_shared_secret(const Secret& secret, const Network& network);
+
+// kMalformed for a link without a secret on an agent without a cluster key. kExists for that of a
+// private transfer.
 Status check_link(const Link& link, const Network& network);
 void set_access(EntryRecord& record, const Link& link, const Network& network);
 // A blob that must not be shared gets a secret that only this engine knows.

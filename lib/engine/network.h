@@ -2,6 +2,7 @@
 // engine takes its settings from here.
 #pragma once
 
+#include <list>
 #include <map>
 #include <memory>
 #include <string>
@@ -16,6 +17,7 @@ namespace p2p::engine {
 class Network {
  public:
   Network(net::Loop& loop, NetworkConfig config);
+  virtual ~Network() = default;
   // Listens, and joins the cluster.
   Status start(bool is_daemon);
 
@@ -33,11 +35,14 @@ class Network {
   void set_key_file_problem(const std::string& problem) { key_file_problem_ = problem; }
   void set_limits(const net::BandwidthLimits& limits);
 
+  // Those of the running private transfers, once for each; see engine/private_transfers.h.
+  std::list<Secret> private_secrets;
+
   // The secret of the swarms that every host in reach may join.
   Secret public_psk() const;
   bool can_find_peers(const EntryRecord& record) const;
-  node::LinkOwners owners_of(const EntryRecord& record) const;
-  node::SessionConfig session_config(const EntryRecord& record) const;
+  virtual node::LinkOwners owners_of(const EntryRecord& record) const;
+  virtual node::SessionConfig session_config(const EntryRecord& record) const;
   Link link_of(const EntryRecord& record) const;
 
   // A download holds this token for as long as it, or its last peer, has the content's store open.
@@ -51,6 +56,11 @@ class Network {
   bool has_disk_jobs() const { return disk_job_token_.use_count() > 1; }
   void tick();
 
+ protected:
+  // Other settings on the node of `host`. It needs no start() or tick().
+  Network(const Network& host, NetworkConfig config)
+      : loop_(host.loop_), config_(std::move(config)), node_(host.node_) {}
+
  private:
   Status listen(const Endpoint& where);
 
@@ -58,7 +68,7 @@ class Network {
   NetworkConfig config_;
   std::vector<std::function<void(const Keyring&)>> on_new_keys_;
   std::string key_file_problem_;
-  std::unique_ptr<node::Node> node_;
+  std::shared_ptr<node::Node> node_;
   const std::shared_ptr<const void> disk_job_token_ = std::make_shared<char>();
   std::multimap<ContentId, std::weak_ptr<const void>> open_stores_;
 };

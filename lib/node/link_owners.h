@@ -17,7 +17,8 @@ struct LinkOwners {
   // with the link's they could push all of those aside that others of the link are announced at.
   std::vector<HostPort> more_trackers;
   std::vector<HostPort> seeders;
-  Secret tracker_psk;  // seeders are met with the swarm's secret
+  Secret tracker_psk;       // seeders are met with the swarm's secret
+  bool has_members = true;  // it is also announced in the node's gossip cluster
 };
 
 // Of `named` those whose owner_name() is not among `known`, each once, in their order.

@@ -127,7 +127,7 @@ void Node::on_moved(const std::vector<IpAddress>& addresses, bool any_gone) {
 
 void Node::announce(HostedSwarm& swarm, const LinkOwners& owners) {
   watch_addresses();
-  swarm.announce(owners, gossip());
+  swarm.announce(owners, owners.has_members ? gossip() : nullptr);
   swarm.refresh(owner_service());  // so that the first announce says how it stands
   swarm.tell_whether_alone();
 }

@@ -29,6 +29,7 @@ class OwnerService {
                 std::string zone, std::uint16_t have_permille = 0);
 
   void forget_self(const SwarmId& swarm) { owner_.forget_self(swarm); }
+  void trust_advertised_in(const SwarmId& swarm) { owner_.trust_advertised_in(swarm); }
 
   // Somebody looks at the swarm (tracker/owner.h).
   void watch(const SwarmId& swarm, Duration lease = tracker::kWatchFor) {

@@ -13,6 +13,7 @@
 #include "agent/fetch_service.h"
 #include "agent/grant_service.h"
 #include "agent/http.h"
+#include "agent/private_service.h"
 #include "agent/queries.h"
 #include "agent/socket_path.h"
 #include "agent/store_service.h"
@@ -280,6 +281,7 @@ Status AgentDaemon::start() {
   images_->serve(control, [this] { return replicas_->tags().known_tags(); });
   P2P_TRY(start_replicas(config.limits));
   agent::serve_fetches(control, *engine_);
+  agent::serve_private_transfers(control, *engine_);
   agent::serve_store(control, *engine_);
   revocations_.emplace(*engine_, !options_.grants.empty());
   const agent::GrantPolicy grant_policy{*revocations_, options_.refuses_legacy_grants};
