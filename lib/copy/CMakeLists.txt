@@ -9,6 +9,7 @@ add_library(p2p_copy_core STATIC
   login_queue.cc
   round_tracker.cc
   rsync_patterns.cc
+  shell_errors.cc
   source_limits.cc
 )
 target_link_libraries(p2p_copy_core PUBLIC p2p_net)
@@ -17,6 +18,7 @@ add_library(p2p_copy STATIC
   bootstrap.cc
   exclude_checks.cc
   host/host.cc
+  host/route.cc
   host/sources.cc
   host/target.cc
   host/targets.cc

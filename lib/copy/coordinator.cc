@@ -61,6 +61,7 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
       received_(now) {
   for (SeedJob& seed : plan_.seeds) {
     seed.deletes = plan_.fetch.placement.deletes || plan_.fetch.overwrite;
+    seed.uses_agent = plan_.fetch.uses_agent;
     seed.tree.cuts_at_files = seed.relays_copies = true;
   }
 }
@@ -77,11 +78,12 @@ void Coordinator::on_timeout(Time now) {
         member.state == State::kQueued)
       continue;
     const auto give_up = [&](const char* what, Duration time) {
-      on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout});
+      on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout},
+                LoginFailure::kTimedOut);
     };
     const bool has_job = source_ && number > 0;
     const bool is_receiving = has_job && member.state == State::kReady && !member.is_done;
-    if (now - member.heard > timeout)
+    if (now - std::max(member.heard, logins_.last_advance(number)) > timeout)
       give_up(member.state == State::kStarting ? "its shell did not start p2p, and was silent for "
                                                : "no response for ",
               timeout);
@@ -146,8 +148,9 @@ void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
   if (!admit(number, offer)) return;
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   plan_.fetch.namesakes = namesakes_[offer.name];
-  send(number,
-       frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer, member.earlier.has_value())));
+  FetchJob job = job_for(plan_.fetch, plan_.seeds[offer.index], offer, member.earlier.has_value());
+  if (moved_) job.source.link.seeders = moved_->seeders;
+  send(number, frame_of(job));
   progressed_ = received_ = now;
 }
 
@@ -170,11 +173,11 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   if (members_[number].state != State::kReady || frame.type == Frame::Type::kPing) return;
   if (frame.type != Frame::Type::kMessage) return forward(number, std::move(frame));
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
-  const Status handled =
-      number == 0 ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Kept, Warning, Failed>(
-                        frame, handle)
-                  : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Copies,
-                             Done, Warning, Failed>(frame, handle);
+  const Status handled = number == 0
+                             ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Kept, LeftAgent,
+                                        Moved, Warning, Failed>(frame, handle)
+                             : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk,
+                                        Copies, Done, LeftAgent, Warning, Failed>(frame, handle);
   if (!handled) on_closed(number, handled.error());
 }
 
@@ -286,9 +289,19 @@ void Coordinator::on_message(std::size_t number, const Progress& progress, Time 
 void Coordinator::on_message(std::size_t number, const Listening& listening, Time) {
   members_[number].is_tunnelled = listening.is_tunnelled;
   if (!first_ || members_[first_->first].state != State::kReady)
-    first_ = {number, listening.address};
+    first_ = {number, listening};
   else if (!has_warned_ && probing_.insert(number).second)
-    send(number, frame_of(Probe{first_->second}));
+    send(number, frame_of(Probe{first_->second.address}));
+}
+
+void Coordinator::on_message(std::size_t number, const LeftAgent& left, Time) {
+  if (handlers_.on_left_agent) handlers_.on_left_agent(number, left.reason);
+}
+
+void Coordinator::on_message(std::size_t, const Moved& moved, Time now) {
+  moved_ = moved;
+  progressed_ = now;
+  for (std::size_t number = 1; number < logins_.started(); ++number) send(number, frame_of(moved));
 }
 
 void Coordinator::on_message(std::size_t number, const Probed& probed, Time) {
@@ -299,10 +312,13 @@ void Coordinator::on_message(std::size_t number, const Probed& probed, Time) {
   probing_.clear();
   handlers_.warn(
       std::nullopt,
-      absl::StrCat(plan_.names[number], " cannot reach ", plan_.names[first_->first], " at ",
-                   first_->second.to_string(), ", so hosts may each get a whole copy ",
-                   members_[number].is_tunnelled ? "through ssh" : "from the source",
-                   ". They need one open and unused TCP port, which you pass as --port"));
+      absl::StrCat(
+          plan_.names[number], " cannot reach ", plan_.names[first_->first], " at ",
+          first_->second.address.to_string(), ", so hosts may each get a whole copy ",
+          members_[number].is_tunnelled ? "through ssh" : "from the source",
+          first_->second.is_agent
+              ? ". Open that port of the agents, or pass --no-agent and another open one as --port"
+              : ". They need one open and unused TCP port, which you pass as --port"));
 }
 
 void Coordinator::on_message(std::size_t number, const PendingChange& change, Time) {

@@ -47,6 +47,7 @@ class Coordinator {
     // later change of the source fails on that host.
     std::function<void(std::size_t, const Result<std::vector<Done>>&)> on_outcome;
     std::function<void(std::optional<std::size_t> sender, const std::string&)> warn;
+    std::function<void(std::size_t, const std::string& reason)> on_left_agent = nullptr;
   };
   struct Totals {
     std::size_t hosts = 0, done = 0, failed = 0;
@@ -103,6 +104,8 @@ class Coordinator {
   void on_message(std::size_t number, const Kept& kept, Time now);
   void on_message(std::size_t number, const Progress& progress, Time now);
   void on_message(std::size_t number, const Listening& listening, Time now);
+  void on_message(std::size_t number, const LeftAgent& left, Time now);
+  void on_message(std::size_t number, const Moved& moved, Time now);
   void on_message(std::size_t number, const Probed& probed, Time now);
   void on_message(std::size_t number, const PendingChange& change, Time now);
   void on_message(std::size_t number, const Marker& marker, Time now);
@@ -120,10 +123,11 @@ class Coordinator {
   std::vector<RoundTracker> seeded_;
   std::map<std::string, decltype(FetchJob::namesakes)> namesakes_;  // by the sources' names
   std::optional<Seeding> source_;
+  std::optional<Moved> moved_;  // overrides the addresses of earlier offers
   std::optional<Error> source_failure_;
   Time next_ping_, progressed_, received_;
   // For a warning, each host tests whether it reaches the first.
-  std::optional<std::pair<std::size_t, Endpoint>> first_;
+  std::optional<std::pair<std::size_t, Listening>> first_;
   std::set<std::size_t> probing_;
   bool has_warned_ = false;
 };

@@ -16,6 +16,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "base/text.h"
+#include "copy/shell_errors.h"
 #include "os/child_process.h"
 #include "os/rooted.h"
 
@@ -25,6 +26,8 @@ namespace {
 // A busy sshd drops logins at random.
 constexpr int kJumpProbes = 3;
 constexpr auto kJumpProbePause = std::chrono::milliseconds(300);
+
+constexpr const char* kNoPrompts = "BatchMode yes\n";
 
 // The connection ends by itself if this process is killed.
 const std::vector<std::string> kMaster = {"-fN",
@@ -120,13 +123,14 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& host, const std::st
   }
   const std::string file = folder_->path() / "config", usual = usual_configuration(ssh.config);
   const auto configure = [&](const std::string& more) -> Status {
-    if (!(std::ofstream(file) << "BatchMode yes\n" << more << usual << std::flush))
+    if (!(std::ofstream(file) << "ControlMaster no\nLogLevel INFO\n"
+                              << more << usual << std::flush))
       return system_error("write", file, errno);
     ssh.config = file;
     return {};
   };
   const SshCommand original = ssh;
-  P2P_TRY(configure(""));
+  P2P_TRY(configure(kNoPrompts));
   // With other settings, a host's name might lead to another machine.
   if (original.config.empty() && evaluate(ssh, host, file) != evaluate(original, host, file)) {
     ssh = original;
@@ -138,9 +142,8 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& host, const std::st
   const Fd terminal(::open("/dev/tty", O_RDWR | O_CLOEXEC));
   const bool may_ask =
       (terminal && tcgetpgrp(terminal.get()) == getpgrp()) || std::getenv("SSH_ASKPASS") != nullptr;
-  const std::vector<std::string> asking = std::exchange(arguments_, {"-F", file});
-  arguments_.insert(arguments_.end(), asking.begin() + (asking.front() == "-F" ? 2 : 0),
-                    asking.end());
+  if (original.config.empty()) arguments_.insert(arguments_.begin(), {"-F", ""});
+  arguments_[1] = file;
   const std::string log = folder_->path() / "log";
   std::vector<std::string> logged = master;
   logged.insert(logged.end(), {"-oLogLevel=ERROR", "-E", log});
@@ -149,15 +152,15 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& host, const std::st
     // With a connection each, the hosts do not depend on the limits of one process there.
     if (run_ssh(logged)) return run_ssh({"-Oexit", "-o" + std::exchange(socket_, "")}), Status();
   }
-  arguments_ = asking;
+  P2P_TRY(configure(""));
   const bool has_logged_in = may_ask && run_ssh(master, true);
   // A password that was typed once too often must not reach the user's shell.
   if (may_ask && terminal) tcflush(terminal.get(), TCIFLUSH);
-  if (has_logged_in) return configure(socket_ + "\nControlMaster no\n");
+  if (has_logged_in) return configure(kNoPrompts + socket_ + "\n");
   failure_ = absl::StrCat(
       "cannot log in to the jump host ", last,
       may_ask ? "" : "; if it asks for a password or a second factor, run this on a terminal");
-  return {};
+  return configure(kNoPrompts);
 }
 
 bool JumpHost::run_ssh(std::vector<std::string> options, bool may_ask) const {

@@ -1,8 +1,8 @@
 // JumpHost: prepares the logins of `p2p cp` that go through one.
 //
 // ssh reaches a jump host by a second ssh, which gets none of its options, only its configuration
-// file. So the hosts use a temporary one that forbids prompts. If the jump host needs a password or
-// a second factor, it asks once, and all hosts share that connection.
+// file. So the hosts use a temporary one that forbids prompts, a quiet log and new masters. If the
+// jump host needs a password or a second factor, it asks once, and all hosts share that connection.
 #pragma once
 
 #include <memory>

@@ -5,6 +5,8 @@
 namespace p2p::copy {
 
 std::optional<std::size_t> LoginQueue::next(Time now) {
+  if (starting_.size() >= rules_.fixed_width.value_or(kMaxHandshakesAtOnce)) return std::nullopt;
+
   std::size_t logins = 0, recent_logins = 0, installations = 0;
   for (const auto& [number, start] : starting_) {
     const bool is_recent = now - start.heard < kHandshakeSlotTime;
@@ -12,8 +14,7 @@ std::optional<std::size_t> LoginQueue::next(Time now) {
     (start.has_logged_in ? installations : recent_logins) += is_recent;
   }
 
-  const bool has_slot = rules_.fixed_width ? logins + installations < *rules_.fixed_width
-                                           : recent_logins + installations < kHandshakesAtOnce;
+  const bool has_slot = rules_.fixed_width || recent_logins + installations < kHandshakesAtOnce;
   const bool may_widen =
       !rules_.fixed_width && state_ != Width::kNarrowedForGood && suspects_.empty();
   // More uploads of the binary would only share this host's link.
@@ -26,7 +27,7 @@ std::optional<std::size_t> LoginQueue::next(Time now) {
   if (!number) return std::nullopt;
 
   if (!has_slot) state_ = Width::kWidened;
-  starting_[*number] = {now, !has_slot};
+  starting_[*number] = {now, now, !has_slot};
   return number;
 }
 
@@ -47,14 +48,27 @@ void LoginQueue::on_activity(std::size_t number, Time now) {
   found->second.heard = now;
   if (std::exchange(found->second.has_logged_in, true)) return;
 
+  for (auto& [other, start] : starting_)
+    if (!start.has_logged_in && start.began >= found->second.began) start.advanced = now;
   width_ = std::min(width_ + 1, kMaxHandshakesAtOnce);
   if (suspects_.erase(number) > 0) state_ = Width::kNarrowedForGood;
+}
+
+Time LoginQueue::last_advance(std::size_t number) const {
+  const auto found = starting_.find(number);
+  return found == starting_.end() ? Time() : found->second.advanced;
 }
 
 bool LoginQueue::on_failed(std::size_t number, LoginFailure failure, Time now) {
   const auto start = starting_.extract(number);
   const bool was_suspect = suspects_.erase(number) > 0;
   if (!start || start.mapped().has_logged_in || failure == LoginFailure::kFinal) return false;
+
+  if (failure == LoginFailure::kTimedOut) {
+    const bool is_first = timed_out_.insert(number).second;
+    if (is_first) retries_.emplace(now, number);
+    return is_first;
+  }
 
   const int failures = ++failures_[number];
   const bool is_suspect = state_ != Width::kUnused && !was_suspect;

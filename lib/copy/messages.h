@@ -13,6 +13,9 @@
 //
 // A host that has copies of files in Round::open_files sends Copies before it writes. The source
 // responds with Kept, which names those that the open files would not extend.
+//
+// A participant that cannot use its host's agent, or no longer, sends LeftAgent. A source then
+// sends Moved, which the hosts get too.
 #pragma once
 
 #include <map>
@@ -49,11 +52,12 @@ struct SeedJob {
   bool as_is = false;          // no copy on a host is protected from a file that is being written
   bool relays_copies = false;  // the coordinator passes on Copies, which that of 0.8.0 does not
   std::vector<std::string> link_excludes = {};  // Manifest::excludes of a downloaded link
+  bool uses_agent = false;                      // if its host has one
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
     P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is, relays_copies);
-    P2P_KEYS(kSparse, link_excludes);
+    P2P_KEYS(kSparse, link_excludes, uses_agent);
   }
 };
 
@@ -216,13 +220,15 @@ struct FetchJob {
   std::vector<DoubtfulExclude> doubts = {};  // as in SeedJob
   std::size_t excludes_from_files = 0;       // as in SeedJob
   bool dereferences = true;                  // -L, or not known
+  bool uses_agent = false;                   // as in SeedJob
   bool has_written = false;                  // not sent: an earlier round has written the target
+  net::BandwidthLimits agent_limits = {};    // not sent: for a comparison, which bypasses the agent
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
       P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
-      P2P_KEYS(kOptional, doubts, dereferences, excludes_from_files);
+      P2P_KEYS(kOptional, doubts, dereferences, excludes_from_files, uses_agent);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);
@@ -245,7 +251,24 @@ struct Listening {
   static constexpr const char* kOp = "listening";
   Endpoint address;
   bool is_tunnelled = false;  // it cannot reach the source
-  friend void json_fields(auto& f, Listening& r) { P2P_KEYS(kRequired, address, is_tunnelled); }
+  bool is_agent = false;
+  friend void json_fields(auto& f, Listening& r) {
+    P2P_KEYS(kRequired, address, is_tunnelled);
+    P2P_KEYS(kSparse, is_agent);
+  }
+};
+
+struct LeftAgent {
+  static constexpr const char* kOp = "left_agent";
+  std::string reason;
+  friend void json_fields(auto& f, LeftAgent& r) { P2P_KEYS(kRequired, reason); }
+};
+
+// The source serves all of its contents at other addresses.
+struct Moved {
+  static constexpr const char* kOp = "moved";
+  std::vector<HostPort> seeders;
+  friend void json_fields(auto& f, Moved& r) { P2P_KEYS(kRequired, seeders); }
 };
 
 struct Probe {

@@ -8,12 +8,9 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "base/json.h"
-#include "copy/ssh_command.h"
 
 namespace p2p::copy {
 namespace {
@@ -23,7 +20,7 @@ constexpr Duration kShellExitPoll = std::chrono::milliseconds(2);
 constexpr Duration kCompressionPoll = std::chrono::milliseconds(20);
 // The last words on stderr may arrive after stdout has ended.
 constexpr Duration kLastErrorsTime = std::chrono::milliseconds(100);
-constexpr std::size_t kKeptErrorLines = 2, kMaxShellLineBytes = 1000;
+constexpr std::size_t kMaxShellLineBytes = 1000;
 constexpr std::size_t kUploadBlockBytes = std::size_t{128} * 1024;
 
 // Its stdin ends when this process does. A stopped process needs CONT to see TERM.
@@ -92,10 +89,11 @@ RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Boots
         close();
         if (failure_) return handlers_.on_closed(*failure_, LoginFailure::kFinal);
         std::string text = is_ready_ ? "lost the connection" : "cannot run a shell there";
-        if (!last_errors_.empty()) text += ": " + last_words();
+        if (!last_words().empty()) text += ": " + last_words();
         if (!is_ready_ && is_ssh_) text += " (ssh must log in without any prompt)";
-        handlers_.on_closed(unreachable_error(Cause::kConnectionLost, text),
-                            was_refused_ ? LoginFailure::kFinal : LoginFailure::kDropped);
+        handlers_.on_closed(
+            unreachable_error(Cause::kConnectionLost, text),
+            errors_seen_.has_refusal() ? LoginFailure::kFinal : LoginFailure::kDropped);
       }) {
   if (const Status started = start(loop, processes, command); !started) fail(started.error());
 }
@@ -115,8 +113,6 @@ Status RemoteShell::start(net::Loop& loop, ShellProcesses& processes,
   if (!command.empty()) io_->write((as_root_ ? "as_root=yes; " : "as_root=; ") + bootstrap_.script);
   return {};
 }
-
-std::string RemoteShell::last_words() const { return absl::StrJoin(last_errors_, " "); }
 
 void RemoteShell::send(const Frame& frame) {
   if (io_) io_->write(frame.encode());
@@ -169,7 +165,7 @@ void RemoteShell::on_line(std::string_view line) {
   });
   if (line == "ready") {
     is_ready_ = true;
-    last_errors_.clear();  // a banner
+    errors_seen_ = {};  // a banner
     handlers_.on_ready(earlier_);
   } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
     upload(*wanted, line.ends_with(" gzip"));
@@ -214,11 +210,7 @@ void RemoteShell::on_error_line(std::optional<std::string_view> line) {
   const nlohmann::json logged = parse_untrusted_json(*line);
   if (json_member(logged, "message").is_string())
     return handlers_.on_warning(json_text(logged, "message"));
-  std::string text(line->substr(0, kMaxShellLineBytes));
-  absl::StripAsciiWhitespace(&text);
-  was_refused_ |= is_ssh_refusal(text);
-  if (!text.empty()) last_errors_.push_back(std::move(text));
-  if (last_errors_.size() > kKeptErrorLines) last_errors_.pop_front();
+  errors_seen_.add(line->substr(0, kMaxShellLineBytes));
 }
 
 }  // namespace p2p::copy

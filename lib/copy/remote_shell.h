@@ -12,6 +12,7 @@
 #include "copy/earlier_host.h"
 #include "copy/frames.h"
 #include "copy/login_queue.h"
+#include "copy/shell_errors.h"
 #include "net/sockets/line_client.h"
 #include "os/child_process.h"
 
@@ -55,7 +56,7 @@ class RemoteShell {
   // The share of the binary that has been sent, while the host waits for it.
   std::optional<double> uploaded() const { return io_ && !is_ready_ ? uploaded_ : std::nullopt; }
   // What ssh or its replacement has last said on stderr.
-  std::string last_words() const;
+  std::string last_words() const { return errors_seen_.cause(); }
   void send(const Frame& frame);
   // The other side ends when it sees that. No handler runs afterwards.
   void close();
@@ -78,11 +79,11 @@ class RemoteShell {
   std::optional<net::ByteStream> io_;
   std::optional<net::LineClient> errors_;
   std::string line_;  // before it is ready
-  std::deque<std::string> last_errors_;
+  ShellErrors errors_seen_;
   FrameReader frames_;
   int uploads_ = 0;
   std::optional<double> uploaded_;
-  bool is_ready_ = false, is_ssh_ = false, was_refused_ = false;
+  bool is_ready_ = false, is_ssh_ = false;
   std::optional<EarlierHost> earlier_;
   std::optional<Error> failure_;
   const HostBinary* compressing_ = nullptr;

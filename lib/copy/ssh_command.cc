@@ -73,11 +73,15 @@ std::vector<std::string> SshCommand::shell_on(const std::string& host) const {
   if (!rsh.empty()) return {"sh", "-c", rsh + R"( "$@")", "sh", host, "sh"};
   // Many hosts cannot share the terminal for prompts. The other options are those of scp: settings
   // for interactive logins must neither break the copy nor forward anything. The first value wins.
+  // Other logins would end with a master, and lack what it does not forward. Only the log tells a
+  // refused key from a dropped connection.
   std::vector<std::string> words = {"ssh",
                                     "-T",
                                     "-x",
                                     "-oBatchMode=yes",
                                     "-oClearAllForwardings=yes",
+                                    "-oControlMaster=no",
+                                    "-oLogLevel=ERROR",
                                     "-oForwardAgent=no",
                                     "-oRemoteCommand=none",
                                     "-oPermitLocalCommand=no"};
@@ -91,13 +95,6 @@ std::vector<std::string> SshCommand::shell_on(const std::string& host) const {
   add("-F", config);
   words.insert(words.end(), {host, "sh"});
   return words;
-}
-
-bool is_ssh_refusal(std::string_view line) {
-  constexpr std::string_view kRefusals[] = {
-      "Permission denied (", "Too many authentication failures", "Host key verification failed"};
-  return std::ranges::any_of(kRefusals,
-                             [&](std::string_view text) { return line.find(text) != line.npos; });
 }
 
 }  // namespace p2p::copy

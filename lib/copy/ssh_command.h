@@ -2,7 +2,6 @@
 #pragma once
 
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "base/result.h"
@@ -20,9 +19,5 @@ struct SshCommand {
   Status check(const std::vector<std::string>& typed) const;
   std::vector<std::string> shell_on(const std::string& host) const;
 };
-
-// Whether this line of OpenSSH's log says that one side has refused the other's key or password.
-// Its exit code is the same for every failure.
-bool is_ssh_refusal(std::string_view line);
 
 }  // namespace p2p::copy

@@ -13,13 +13,11 @@ namespace {
 
 constexpr Duration kLoopbackTimeout = std::chrono::seconds(1);
 
-Endpoint loopback(std::uint16_t port) { return {*IpAddress::parse("127.0.0.1"), port}; }
-
 }  // namespace
 
 Result<Endpoint> Tunnel::listen() {
   if (acceptor_) return entrance_;
-  net::TcpListener listener = net::listen_tcp(loopback(0));
+  net::TcpListener listener = net::listen_tcp({*IpAddress::parse("127.0.0.1"), 0});
   if (!listener.socket) return system_error("listen on", "127.0.0.1", errno);
   acceptor_ = net::watch_readable(loop_, std::move(listener.socket), [this](int listening) {
     Fd socket(accept4(listening, nullptr, nullptr, SOCK_CLOEXEC));
@@ -48,7 +46,7 @@ void Tunnel::add(std::uint64_t number, Fd socket) {
 void Tunnel::on_frame(const Frame& frame) {
   const std::uint64_t number = frame.stream;
   if (frame.type == Frame::Type::kOpen) {
-    Fd socket = port_ == 0 ? Fd() : net::connect_tcp(loopback(port_), kLoopbackTimeout);
+    Fd socket = seeder_.port == 0 ? Fd() : net::connect_tcp(seeder_, kLoopbackTimeout);
     return socket ? add(number, std::move(socket)) : send_({Frame::Type::kClose, number});
   }
   const auto found = streams_.find(number);

@@ -21,8 +21,8 @@ class Tunnel {
 
   // On a host: returns the loopback address that leads to the source.
   Result<Endpoint> listen();
-  // On the source: the port on loopback to which the connections lead.
-  void lead_to(std::uint16_t port) { port_ = port; }
+  // On the source: the address on this host to which the connections lead.
+  void lead_to(const Endpoint& seeder) { seeder_ = seeder; }
   void on_frame(const Frame& frame);
 
  private:
@@ -35,8 +35,7 @@ class Tunnel {
   net::Loop& loop_;
   const std::function<void(const Frame&)> send_;
   std::shared_ptr<void> acceptor_;
-  Endpoint entrance_;
-  std::uint16_t port_ = 0;
+  Endpoint entrance_, seeder_;
   std::uint32_t next_stream_ = 0;
   std::map<std::uint64_t, Stream> streams_;
 };

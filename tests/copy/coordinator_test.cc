@@ -1,6 +1,7 @@
 #include "copy/coordinator.h"
 
 #include <catch2/catch.hpp>
+#include <deque>
 #include <map>
 
 #include "base/random.h"
@@ -18,8 +19,12 @@ struct TestCopy {
               {},
               30s,
               has_jump_host ? LoginRules{kHandshakesAtOnce, kLoginAttempts} : LoginRules()},
-             {[this](std::size_t) { ++started; }, [](std::size_t) {},
-              [this](std::size_t to, const Frame& frame) { last[to] = frame; }, nullptr,
+             {[this](std::size_t number) {
+                ++started;
+                waiting.push_back(number);
+              },
+              [](std::size_t) {}, [this](std::size_t to, const Frame& frame) { last[to] = frame; },
+              nullptr,
               [this](std::size_t host, const auto& outcome) { is_ok[host] = bool(outcome); },
               nullptr},
              now) {
@@ -34,6 +39,7 @@ struct TestCopy {
 
   Time now;
   std::size_t started = 0;
+  std::deque<std::size_t> waiting;  // in the order of their starts
   std::map<std::size_t, Frame> last;
   std::map<std::size_t, bool> is_ok;
   Coordinator core;
@@ -48,6 +54,44 @@ TEST_CASE("few shells start at once, and silent ones make way") {
   CHECK(test.started == 2 + kHandshakesAtOnce);
   test.run(kHandshakeSlotTime, {});
   CHECK(test.started == 2 + 2 * kHandshakesAtOnce);
+}
+
+TEST_CASE("silent logins stay within the limit, and each is tried once more") {
+  TestCopy many(1000);
+  many.run(29s, {0});
+  CHECK(many.started == 1 + kMaxHandshakesAtOnce);
+
+  TestCopy test(1, GENERATE(false, true));
+  test.run(59s, {0});
+  CHECK((test.started == 3 && test.is_ok.empty()));
+  test.run(2s, {0});
+  CHECK((test.started == 3 && !test.is_ok.at(1)));
+}
+
+TEST_CASE("logins that queue at a slow key neither fail nor start again") {
+  constexpr std::size_t kHosts = 300;
+  TestCopy test(kHosts);
+  test.waiting.pop_front();
+  for (; !test.waiting.empty(); test.waiting.pop_front()) {
+    test.run(800ms, {0});
+    const std::size_t host = test.waiting.front();
+    test.core.on_activity(host, test.now);
+    test.core.on_ready(host, test.now);
+    test.core.on_frame(host, frame_of(Done{}), test.now);
+  }
+  CHECK(test.started == 1 + kHosts);
+  CHECK(test.core.totals().done == kHosts);
+}
+
+TEST_CASE("hosts get the new address of a source that has left its agent") {
+  TestCopy test(2);
+  const Moved moved{{{"192.0.2.1", 4000}}};
+  test.core.on_ready(1, test.now);
+  test.core.on_frame(0, frame_of(moved), test.now);
+  CHECK(test.last[1] == frame_of(moved));
+
+  test.core.on_ready(2, test.now);
+  CHECK_THAT(test.last[2].payload, Catch::Matchers::Contains("192.0.2.1:4000"));
 }
 
 TEST_CASE("behind a jump host, a login keeps its slot, and is tried again if it is dropped") {

@@ -6,8 +6,8 @@
 #include <map>
 #include <vector>
 
+#include "copy/shell_errors.h"
 #include "copy/source_limits.h"
-#include "copy/ssh_command.h"
 
 namespace p2p::copy {
 namespace {
@@ -99,6 +99,24 @@ TEST_CASE("a refused login is never retried") {
 
   CHECK(is_ssh_refusal("root@node: Permission denied (publickey,password)."));
   CHECK_FALSE(is_ssh_refusal("kex_exchange_identification: read: Connection reset by peer"));
+}
+
+TEST_CASE("warnings of ssh hide neither the cause nor a refusal") {
+  ShellErrors errors;
+  for (const char* line :
+       {"ssh: connect to host a port 22: No route to host\r", "",
+        "Warning: Permanently added 'gate' (ED25519) to the list of known hosts.",
+        "** WARNING: connection is not using a post-quantum key exchange algorithm.",
+        "Connection closed by UNKNOWN port 65535"})
+    errors.add(line);
+  CHECK(errors.cause() == "ssh: connect to host a port 22: No route to host");
+  CHECK_FALSE(errors.has_refusal());
+
+  errors.add("me@gate: Permission denied (publickey).");
+  for (std::size_t i = 0; i < kKeptErrorLines; ++i)
+    errors.add("kex_exchange_identification: closed");
+  CHECK(errors.has_refusal());
+  CHECK(errors.cause().ends_with("(publickey)."));
 }
 
 TEST_CASE("uploads of the binary do not widen") {

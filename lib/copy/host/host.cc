@@ -11,34 +11,22 @@
 #include "absl/strings/str_split.h"
 #include "base/exit_code.h"
 #include "content/path_rules.h"
+#include "copy/host/route.h"
 #include "copy/host/sources.h"
 #include "copy/host/targets.h"
 #include "copy/location.h"
 #include "copy/tunnel.h"
-#include "engine/network.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "net/sockets/address.h"
-#include "net/sockets/encrypted_stream.h"
 #include "net/sockets/plain_tcp.h"
-#include "node/node.h"
-#include "os/resources.h"
 
 namespace p2p::copy {
 namespace {
 
 constexpr Duration kHostReportInterval = std::chrono::milliseconds(250);
-// Long enough for one lost SYN.
-constexpr Duration kReachTimeout = std::chrono::milliseconds(1500);
 // For the journal's last entry, after which the process ends whatever hangs.
 constexpr unsigned kHostExitSeconds = 2;
-
-// The handshake tells the source from another process at the same address and port.
-bool reaches_seeder(const HostPort& seeder, const Secret& secret) {
-  const auto address = IpAddress::parse(seeder.host);
-  const Fd socket = address ? net::connect_tcp({*address, seeder.port}, kReachTimeout) : Fd();
-  return socket && net::shake_hands(socket, Handshake::Role::kInitiator, {secret}, kReachTimeout);
-}
 
 bool is_own_address(const IpAddress& address) {
   return !address.is_loopback() && net::source_address({address, 1}) == address;
@@ -120,8 +108,9 @@ class CopyHost {
       if (!*frame) return;
       if ((*frame)->type > Frame::Type::kPing) tunnel_.on_frame(**frame);
       if ((*frame)->type != Frame::Type::kMessage) continue;
-      const Status handled = dispatch<SeedJob, Rescan, Copies, FetchJob, Kept, Probe, Marker>(
-          **frame, [this](const auto& message) { start(message); });
+      const Status handled =
+          dispatch<SeedJob, Rescan, Copies, FetchJob, Kept, Moved, Probe, Marker>(
+              **frame, [this](const auto& message) { start(message); });
       if (!handled) fail(handled.error());
     }
   }
@@ -142,19 +131,9 @@ class CopyHost {
     report_timer_.arm(now + kHostReportInterval);
   }
 
-  Status start_engine(std::uint16_t port, std::uint64_t up_limit, engine::NetworkConfig network) {
-    network.limits.up = up_limit;
-    network.listen = Endpoint{node::default_listen_endpoint().address, port};
-    network.expects_changes = true;
-    network.threads = pool_sizes().workers;
-    engine_ = std::make_unique<engine::LocalEngine>(loop_, engine::EngineConfig{network});
-    Status started = engine_->start();
-    if (started || port == 0) return started;
-    net::log_warn(started.error().message + "; using another port, which hosts may not reach");
-    return start_engine(0, up_limit, std::move(network));
+  void find_agent(bool is_wanted, std::function<void()> done) {
+    is_wanted&& options_.agent ? route_.find_agent(*options_.agent, std::move(done)) : done();
   }
-
-  std::uint16_t port() const { return engine_->network().local().port; }
 
   void start(const Marker& marker) {
     targets_.on_marker(marker);
@@ -167,8 +146,8 @@ class CopyHost {
   // ---- the source ----
 
   void start(const SeedJob& job) {
-    const Status ready = sources_ ? Status() : become_source(job);
-    ready ? sources_->add(job) : fail(ready.error());
+    if (!sources_) become_source(job);
+    sources_->add(job);
   }
 
   void start(const Rescan& rescan) {
@@ -179,11 +158,7 @@ class CopyHost {
     if (sources_) sources_->on_message(copies);
   }
 
-  Status become_source(const SeedJob& job) {
-    P2P_TRY(start_engine(job.port, job.up_limit,
-                         {.answers_announces = true, .trusts_advertised = true}));
-    tunnel_.lead_to(port());
-
+  void become_source(const SeedJob& job) {
     CopySources::Config config;
     if (const auto named = address_of_login(options_.connection))
       config.address = named->to_string();
@@ -191,10 +166,16 @@ class CopyHost {
       hashed_ = done;
       to_hash_ = total;
     };
-    sources_.emplace(loop_, *engine_, std::move(config),
+    sources_.emplace(loop_, route_, std::move(config),
                      CopySources::Handlers{std::bind_front(&CopyHost::send, this),
                                            std::bind_front(&CopyHost::fail, this)});
-    return {};
+
+    find_agent(job.uses_agent, [this, job] {
+      const Status started = route_.start(
+          {.limits = {.up = job.up_limit}, .answers_announces = true, .trusts_advertised = true},
+          job.port);
+      started ? sources_->start() : fail(started.error());
+    });
   }
 
   // ---- a host ----
@@ -214,10 +195,20 @@ class CopyHost {
     targets_.add(job);
     if (job_.source.link.secret) return;
     job_ = job;
+    find_agent(job.uses_agent, [this] { find_network(); });
+  }
+
+  void start(const Moved& moved) {
+    if (!job_.source.link.secret || moved.seeders.empty()) return;
+    job_.source.link.seeders = moved.seeders;
+    if (search_ > 0) choose_network(named_);
+  }
+
+  void find_network() {
     const auto address = address_of_login(options_.connection);
     // With one network, a name server could only delay the copy.
-    if (address || job.host.empty() || !has_several_networks()) return choose_network(address);
-    loop_.resolve({job.host, 1}, [this](const Result<std::vector<Endpoint>>& found) {
+    if (address || job_.host.empty() || !has_several_networks()) return choose_network(address);
+    loop_.resolve({job_.host, 1}, [this](const Result<std::vector<Endpoint>>& found) {
       for (const Endpoint& each : found ? *found : std::vector<Endpoint>())
         if (is_own_address(each.address)) return choose_network(each.address);
       choose_network(std::nullopt);
@@ -227,6 +218,8 @@ class CopyHost {
   // `named`: this host's address on the network on which the user has named it. The source tells
   // the other hosts the address from which this one connects.
   void choose_network(const std::optional<IpAddress>& named) {
+    ++search_;
+    named_ = named;
     address_ = named.value_or(net::main_address());
     std::vector<HostPort> preferred, others;
     for (const HostPort& seeder : job_.source.link.seeders) {
@@ -247,33 +240,40 @@ class CopyHost {
       const auto is_reached = std::make_shared<bool>();
       loop_.work(
           [=, secret = *job_.source.link.secret] { *is_reached = reaches_seeder(seeder, secret); },
-          [=, this] {
-            if (engine_ || (--*untried > 0 && !*is_reached)) return;
+          [=, this, search = search_] {
+            if (search != search_ || (--*untried > 0 && !*is_reached)) return;
             if (!*is_reached && !later.empty()) return reach_source(later, {});
-            job_.source.link.seeders = {seeder};
-            if (const Status joined = join_swarm(!*is_reached); !joined) fail(joined.error());
+            ++search_;
+            const Status joined = join_swarm(*is_reached ? std::optional(seeder) : std::nullopt);
+            if (!joined) fail(joined.error());
           });
     }
   }
 
   Result<HostPort> use_tunnel() {
     P2P_ASSIGN(const Endpoint entrance, tunnel_.listen());
-    job_.source.link.seeders = {{entrance.address.to_string(), entrance.port}};
-    return job_.source.link.seeders.front();
+    route_.advertise(route_.listening(address_));
+    return HostPort{entrance.address.to_string(), entrance.port};
   }
 
-  Status join_swarm(bool is_tunnelled) {
-    engine::NetworkConfig network;
-    if (is_tunnelled) network.advertised = {{address_.to_string(), 0}};
+  // `reached`: the source's address, unless it takes the tunnel.
+  Status join_swarm(const std::optional<HostPort>& reached) {
+    if (!targets_.has_started()) P2P_TRY(start_route(reached));
+    P2P_ASSIGN(HostPort seeder, reached ? Result<HostPort>(*reached) : use_tunnel());
+    targets_.start(route_, std::move(seeder));
+    return {};
+  }
+
+  Status start_route(const std::optional<HostPort>& source) {
+    engine::NetworkConfig network{.limits = {.up = job_.up_limit}};
+    if (!source) network.advertised = {{address_.to_string(), 0}};
     // On the source's host, the open port is taken. This one connects to the others.
-    const HostPort& source = job_.source.link.seeders.front();
-    const auto address = IpAddress::parse(source.host);
-    const bool is_beside_source =
-        !is_tunnelled && source.port == job_.port && address && is_own_address(*address);
-    P2P_TRY(start_engine(is_beside_source ? 0 : job_.port, job_.up_limit, std::move(network)));
-    if (is_tunnelled) P2P_TRY(use_tunnel());
-    if (!job_.dry_run && !is_beside_source) send(Listening{{address_, port()}, is_tunnelled});
-    targets_.start(*engine_, job_.source.link.seeders.front());
+    const auto address = IpAddress::parse(source ? source->host : "");
+    const bool is_beside_source = address && source->port == job_.port && is_own_address(*address);
+    P2P_TRY(route_.start(std::move(network), is_beside_source ? 0 : job_.port));
+
+    if (!job_.dry_run && !is_beside_source)
+      send(Listening{route_.listening(address_), !source, route_.own() == nullptr});
     return {};
   }
 
@@ -287,9 +287,14 @@ class CopyHost {
   Tunnel tunnel_{loop_, [this](const Frame& frame) { output_.write(frame.encode()); }};
   net::Timer report_timer_{loop_, [this] { report(); }};
   Time heard_ = net::Loop::now();
-  std::unique_ptr<engine::LocalEngine> engine_;
+  CopyRoute route_{
+      loop_,
+      {[this](const Error& why) { send(LeftAgent{why.message}); },
+       std::bind_front(&CopyHost::fail, this), std::bind_front(&Tunnel::lead_to, &tunnel_)}};
   std::optional<CopySources> sources_;
-  FetchJob job_;  // the first, with the address by which the source is reached
+  FetchJob job_;                    // the first, with the source's latest addresses
+  std::optional<IpAddress> named_;  // see choose_network()
+  unsigned search_ = 0;             // changes when a search for the source begins or ends
   CopyTargets targets_{
       loop_,
       options_.home,

@@ -7,6 +7,7 @@
 #include "copy/exclude_checks.h"
 #include "copy/location.h"
 #include "crypto/digest.h"
+#include "engine/network.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "os/state_file.h"
@@ -163,17 +164,40 @@ void CopySources::serve(Source& source, Result<Offer> offer) {
   offer->scan.encoded = encode_manifest(*manifest);
   request.link = Link{content_id_of(offer->scan.encoded), {}, {}, secret_};
   request.scan = std::make_shared<Scan>(std::move(offer->scan));
+  source.is_offered = false;
+  seed(source, std::move(request));
+}
 
+void CopySources::seed(Source& source, engine::SeedRequest request) {
   engine::SeedEvents events;
   if (!source.seed) events.on_warning = net::log_warn<std::string>;
-  events.on_seeded = [this, &source](const Result<engine::Seeded>& seeded) {
-    if (!seeded) return handlers_.on_failed(seeded.error());
-    source.seeding.link = seeded->link;
-    source.state = Source::State::kServing;
-    handlers_.send(source.seeding);
-    end_task();
-  };
-  source.seed = engine_.seed(std::move(request), std::move(events));
+  events.on_seeded = std::bind_front(&CopySources::on_seeded, this, std::ref(source));
+
+  // The agent's seed reads the scan until it is gone.
+  if (source.through_agent) source.seed.reset();
+  source.through_agent = route_.own() == nullptr ? std::optional(request) : std::nullopt;
+  source.seed = route_.seed(std::move(request), std::move(events));
+}
+
+void CopySources::on_seeded(Source& source, const Result<engine::Seeded>& seeded) {
+  if (!seeded && source.through_agent)
+    return seeded.error().side == Side::kAgent
+               ? leave_agent()
+               : fail_as_changed(source.through_agent->paths.front());
+  if (!seeded) return handlers_.on_failed(seeded.error());
+
+  source.seeding.link = seeded->link;
+  if (std::exchange(source.is_offered, true)) return;
+  source.state = Source::State::kServing;
+  handlers_.send(source.seeding);
+  end_task();
+}
+
+// A host reaches all sources at one address, so they move together.
+void CopySources::leave_agent() {
+  for (Source& source : sources_)
+    if (source.through_agent) seed(source, *source.through_agent);
+  handlers_.send(Moved{route_.own()->network().addresses()});
 }
 
 void CopySources::check() {
@@ -184,7 +208,8 @@ void CopySources::check() {
   }
 
   // Bytes have changed under an unchanged stamp, as on a faulty disk.
-  for (const engine::ContentReport& content : engine_.report())
+  if (route_.own() == nullptr) return;
+  for (const engine::ContentReport& content : route_.own()->report())
     if (content.problem_kind == engine::Problem::Kind::kDamaged)
       return fail_as_changed(content.record.source());
 }

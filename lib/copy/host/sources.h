@@ -3,8 +3,8 @@
 
 #include <deque>
 
+#include "copy/host/route.h"
 #include "copy/live_source.h"
-#include "engine/local_engine.h"
 
 namespace p2p::copy {
 
@@ -20,10 +20,12 @@ class CopySources {
     HashJob hashing;
   };
 
-  CopySources(net::Loop& loop, engine::LocalEngine& engine, Config config, Handlers handlers)
-      : loop_(loop), engine_(engine), config_(std::move(config)), handlers_(std::move(handlers)) {}
+  CopySources(net::Loop& loop, CopyRoute& route, Config config, Handlers handlers)
+      : loop_(loop), route_(route), config_(std::move(config)), handlers_(std::move(handlers)) {}
 
+  // Jobs wait until start(), which follows that of the route.
   void add(SeedJob job);
+  void start() { end_task(); }
   void on_message(const Rescan& rescan);
   void on_message(const Copies& copies);
   // Reports the sources that can no longer be served. Call it regularly.
@@ -36,6 +38,8 @@ class CopySources {
     LiveSource live;
     Seeding seeding = {};
     std::unique_ptr<engine::SeedHandle> seed = nullptr;
+    std::optional<engine::SeedRequest> through_agent = {};  // the request of `seed`, if so
+    bool is_offered = false;                                // `seeding` is sent
     enum class State { kScanning, kServing, kStale } state = State::kScanning;
   };
 
@@ -43,17 +47,21 @@ class CopySources {
   void end_task();
   void scan(const SeedJob& job);
   void serve(Source& source, Result<Offer> offer);
+  void seed(Source& source, engine::SeedRequest request);
+  void on_seeded(Source& source, const Result<engine::Seeded>& seeded);
+  void leave_agent();
   void fail_as_changed(const std::string& path) const;
 
   net::Loop& loop_;
-  engine::LocalEngine& engine_;
+  CopyRoute& route_;
   const Config config_;
   const Handlers handlers_;
   // One secret for all sources lets them share their connections.
   const Secret secret_ = Secret::random();
   SnapshotSpace snapshots_;
   std::deque<Source> sources_;
-  std::deque<std::function<void()>> tasks_;  // the first is running
+  std::deque<std::function<void()>> tasks_ = {
+      nullptr};  // the first is running, or stands for start()
 };
 
 }  // namespace p2p::copy

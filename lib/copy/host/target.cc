@@ -146,6 +146,11 @@ void CopyTarget::on_kept(const Kept& kept) {
   begin(choice);
 }
 
+void CopyTarget::on_source_moved(const HostPort& seeder) {
+  if (std::exchange(job_.source.link.seeders, {seeder}) == std::vector{seeder}) return;
+  if (handle_) handle_->interrupt();
+}
+
 engine::Request CopyTarget::request_for(const engine::Target& target) const {
   return {.source = job_.source.link, .part = job_.part, .target = target};
 }
@@ -155,11 +160,13 @@ void CopyTarget::compare(const TargetChoice& choice) {
   // If all files count, a chunk that does not match proves a difference.
   const bool may_download =
       job_.dry_run || job_.lists || !job_.part.empty() || !choice.target.placement.skipped.empty();
+  engine::Request request = request_for(choice.target);
+  request.limits = job_.agent_limits;
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
-      [=, overwrites = job_.overwrite && choice.identity != Identity::kSource,
-       request = request_for(choice.target)]() -> Result<std::shared_ptr<UpdatePlan>> {
+      [=, overwrites = job_.overwrite && choice.identity != Identity::kSource]()
+          -> Result<std::shared_ptr<UpdatePlan>> {
         P2P_ASSIGN(auto plan, client::plan_update({request}, start_comparing_engine, may_download));
         UpdateCounts counts = plan->counts();
         if (!overwrites) counts.metadata = 0;
@@ -260,25 +267,35 @@ void CopyTarget::on_marker(const Marker& marker) {
 
 void CopyTarget::open(const engine::Target& target) {
   engine::Events events;
-  events.on_progress = [this](const engine::FetchProgress& progress) {
-    bytes_fetched_ = progress.bytes_fetched;
+  events.on_progress = [this, earlier = bytes_fetched_](const engine::FetchProgress& progress) {
+    bytes_fetched_ = earlier + progress.bytes_fetched;
     is_waiting_ &= progress.bytes_verified <= progress_.bytes;
     progress_ = {.bytes = std::max(progress.bytes_verified, progress_.bytes),
                  .total = progress.bytes_total,
                  .received = std::max(progress.bytes_present(), progress_.received)};
   };
-  events.on_complete = [this](const engine::FetchProgress& done) {
+  events.on_complete = [this, earlier = bytes_fetched_](const engine::FetchProgress& done) {
     is_complete_ = true;
     is_waiting_ = false;
     const UpdateCounts all{.added = done.part ? done.part->entries
                                               : handle_->manifest()->entries.size()};
-    Done result{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)};
+    Done result{done.path, earlier + done.bytes_fetched, done.updated, planned_.value_or(all)};
     result.has_written = true;
     result.withheld_deletions = withheld_deletions_;
     end(result);
   };
-  events.on_failed = [this](const Error& why) { on_failed(why); };
+  events.on_failed =
+      std::bind_front(&CopyTarget::on_download_failed, this, target, job_.source.link.seeders);
   handle_ = engine_.open(request_for(target), std::move(events));
+}
+
+// If only its route has changed, the download resumes without another look at the target.
+void CopyTarget::on_download_failed(const engine::Target& target,
+                                    const std::vector<HostPort>& seeders, const Error& why) {
+  const bool has_new_route = why.side == Side::kAgent || seeders != job_.source.link.seeders;
+  if (!has_new_route || is_complete_ || is_interrupted_) return on_failed(why);
+  handle_.reset();
+  open(target);
 }
 
 // `p2p cp` decides when a host has waited long enough.

@@ -30,6 +30,7 @@ class CopyTarget {
   // The source's responses to any target of this host.
   void on_marker(const Marker& marker);
   void on_kept(const Kept& kept);
+  void on_source_moved(const HostPort& seeder);
   // Returns whether on_end will follow, once the verified bytes are recorded.
   bool interrupt();
   // After on_end.
@@ -50,6 +51,8 @@ class CopyTarget {
   void open_unless_source(const TargetChoice& choice, const engine::Target& target);
   void ask_if_source(const TargetChoice& choice, std::function<void()> otherwise);
   void open(const engine::Target& target);
+  void on_download_failed(const engine::Target& target, const std::vector<HostPort>& seeders,
+                          const Error& why);
   void on_failed(const Error& why);
   void end(Result<Done> done);
   void end_turn();

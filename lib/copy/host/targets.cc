@@ -18,9 +18,11 @@ void CopyTargets::add(FetchJob job) {
   start_more();
 }
 
-void CopyTargets::start(engine::Engine& engine, HostPort seeder) {
-  engine_ = &engine;
+void CopyTargets::start(CopyRoute& route, HostPort seeder) {
+  route_ = &route;
   seeder_ = std::move(seeder);
+  for (auto& [name, slot] : slots_)
+    if (slot.state == Slot::State::kRunning) slot.target->on_source_moved(seeder_);
   start_more();
 }
 
@@ -65,7 +67,7 @@ void CopyTargets::on_end(Slot& slot, Result<Done> done) {
 
 void CopyTargets::start_more() {
   if (on_stopped_ && at_work_ == 0) on_stopped_();
-  if (on_stopped_ || engine_ == nullptr) return;
+  if (on_stopped_ || route_ == nullptr) return;
 
   for (; at_work_ < kSourcesAtOnce && !queue_.empty(); queue_.pop_front()) {
     Slot& slot = *queue_.front();
@@ -79,6 +81,7 @@ void CopyTargets::run(Slot& slot, FetchJob job) {
   if (slot.target != nullptr) slot.target->stop_serving();
   job.source.link.seeders = {seeder_};
   job.has_written = slot.has_written;
+  job.agent_limits = route_->agent_limits();
   const auto find_tunnel = [this]() -> Result<HostPort> {
     P2P_SET(seeder_, handlers_.open_tunnel());
     return seeder_;
@@ -87,7 +90,7 @@ void CopyTargets::run(Slot& slot, FetchJob job) {
   ++at_work_;
   slot.state = Slot::State::kRunning;
   slot.target = &targets_.emplace_back(
-      loop_, *engine_, std::move(job), home_,
+      loop_, *route_, std::move(job), home_,
       CopyTarget::Handlers{handlers_.send,
                            std::bind_front(&CopyTargets::on_end, this, std::ref(slot)),
                            find_tunnel});

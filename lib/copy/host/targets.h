@@ -5,6 +5,7 @@
 #include <deque>
 #include <map>
 
+#include "copy/host/route.h"
 #include "copy/host/target.h"
 
 namespace p2p::copy {
@@ -21,9 +22,11 @@ class CopyTargets {
   CopyTargets(net::Loop& loop, std::string home, Handlers handlers)
       : loop_(loop), home_(std::move(home)), handlers_(std::move(handlers)) {}
 
-  // Jobs wait until start(). `seeder` is the address by which this host reaches the source.
+  // Jobs wait until start(). `seeder` is the address by which this host reaches the source. Call it
+  // again if that changes.
   void add(FetchJob job);
-  void start(engine::Engine& engine, HostPort seeder);
+  void start(CopyRoute& route, HostPort seeder);
+  bool has_started() const { return route_ != nullptr; }
   void on_marker(const Marker& marker);
   void on_kept(const Kept& kept);
   // Calls `done` once the verified bytes are recorded.
@@ -52,7 +55,7 @@ class CopyTargets {
   net::Loop& loop_;
   const std::string home_;
   const Handlers handlers_;
-  engine::Engine* engine_ = nullptr;
+  CopyRoute* route_ = nullptr;
   HostPort seeder_;
   std::map<std::string, Slot> slots_;  // by the name of the source
   std::deque<Slot*> queue_;            // idle, and with a job

@@ -868,6 +868,20 @@ class Ssh(Copies):
         self.assertEqual(process.wait(), OK, process.error_text())
         self.assertRegex((self.folder / "logins").read_text(), "-oForwardAgent=no .*-i key -o Compression=yes -p 2222 -J me@gate:22 -F config a sh")
 
+    def test_no_ssh_becomes_a_master_or_hides_a_refusal(self):
+        (self.folder / "config").write_text("ControlMaster auto\nControlPath /shared/%h\nLogLevel QUIET\nHost a\nProxyJump gate\n")
+        ssh, real = self.folder / "bin/ssh", shutil.which("ssh")
+        # The ssh for a jump host gets only the configuration file.
+        record = f'{real} -G "$@" >host; for word; do [ "$flag" != -F ] || {real} -G -F "$word" gate >gate; flag=$word; done\n'
+        script = ssh.read_text().replace("case $1 in", "case $1 in -Ocheck) exit 1;; ")
+        ssh.write_text(script.replace(f"exec {self.rsh}", f"{record}exec {self.rsh}"))
+        self.assertEqual(self.run_p2p("cp", "-F", "config", "-o", "ControlMaster=yes", "key", "a:").wait(), OK)
+
+        for name, path in (("host", "a"), ("gate", "gate")):
+            settings = dict(line.split(" ", 1) for line in (self.folder / name).read_text().splitlines())
+            self.assertEqual((settings["controlmaster"], settings["controlpath"]), ("false", f"/shared/{path}"))
+            self.assertIn(settings["loglevel"], ("ERROR", "INFO"))
+
     def test_a_jump_host_is_named_as_ssh_names_it(self):
         for jump, words in (("%r@gate", "me@gate"), ("[::1]", "::1"), ("one,you@[::1]:23", "-J one -p23 you@::1"), ("ssh://gate:24", "-p24 gate")):
             (self.folder / "config").write_text(f"User me\nProxyJump {jump}\n")

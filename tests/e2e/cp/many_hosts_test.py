@@ -50,6 +50,12 @@ class Logins(ManyHosts):
             self.assertEqual(len(self.cp(self.file, f"h[1-{fanout + 2}]:", "--fanout", fanout)), fanout + 2)
             self.assertEqual(max(map(int, self.lines_of("counts"))), fanout)
 
+    def test_a_login_that_has_timed_out_is_tried_once_more(self):
+        self.rsh.write_text('#!/bin/sh\necho $1 >>tries; [ $1 = late ] && [ $(grep -c late tries) = 2 ] || exec sleep 100\n' + RSH)
+        results = self.cp(self.file, "late,never:", "--stall-timeout", "5", code=UNREACHABLE)
+        self.assertEqual(({host: each["ok"] for host, each in results.items()}, sorted(self.lines_of("tries"))),
+                         ({"late": True, "never": False}, ["late", "late", "never", "never"]))
+
     def test_a_gateway_that_drops_logins_above_ten_loses_no_host(self):
         # The first login widens the queue, and the others stay until that has overloaded the gateway.
         self.use_gateway("[ $1 = h1 ] || until [ -e dropped ]; do sleep 0.1; done; sleep 0.1", limit=10)

@@ -19,6 +19,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/cp_run.h"
 #include "tools/p2p/transfer/fetch_command.h"
 #include "tools/p2p/tree_flags.h"
@@ -149,6 +150,19 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   return {};
 }
 
+Result<std::string> read_hosts_file(const std::string& path) {
+  if (path != "-") return read_flag_file("--hosts", path, copy::kMaxHostFileBytes);
+
+  std::string text;
+  for (bool has_more = true; has_more;) {
+    const auto read = append_stdin_line(text, copy::kMaxHostFileBytes);
+    if (text.size() > copy::kMaxHostFileBytes) break;  // the list refuses it
+    if (!read) return read.error().prefixed("--hosts: ");
+    has_more = *read;
+  }
+  return text;
+}
+
 bool has_one_remote_source(const CopyOptions& options) {
   return options.sources.size() == 1 && access(options.source.text.c_str(), F_OK) != 0;
 }
@@ -172,7 +186,8 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
        .dry_run = options.dry_run,
        .port = static_cast<std::uint16_t>(options.port),
        .up_limit = limits.up,
-       .lists = net::logs(net::LogLevel::kDebug) && !options.json},
+       .lists = net::logs(net::LogLevel::kDebug) && !options.json,
+       .uses_agent = !options.agent.never},
       options.timeout_seconds == 0
           ? Duration::zero()
           : std::max(from_seconds(options.timeout_seconds), 3 * copy::kPingInterval)};
@@ -189,8 +204,7 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
   copy::HostList hosts;
   P2P_TRY(hosts.add(destination->hosts));
   if (!options.hosts_file.empty()) {
-    P2P_ASSIGN(const std::string text,
-               read_flag_file("--hosts", options.hosts_file, copy::kMaxHostFileBytes));
+    P2P_ASSIGN(const std::string text, read_hosts_file(options.hosts_file));
     if (const Status added = hosts.add_file(text); !added)
       return added.error().prefixed("--hosts: " + options.hosts_file + ": ");
   }
@@ -228,6 +242,8 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
     return usage_error("a link or URL must be the only source");
   const bool reads_link = options.sources.size() == 1 &&
                           (options.source.text == "-" || names_link_file(options.source.text));
+  if (options.source.text == "-" && options.hosts_file == "-")
+    return usage_error("stdin can have the link or the hosts, but not both");
   if (reads_link) P2P_SET(options.source.text, read_link_text(options.sources.front()));
   const bool is_staged = reads_link || is_url(options.source.text);
   if (!is_staged)
@@ -238,6 +254,7 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   if (is_staged) P2P_SET(stage, stage_source(options, plan.seeds.front()));
   P2P_ASSIGN(const auto jump,
              copy::JumpHost::open(options.ssh, {plan.names[1], plan.names[0], plan.names.back()}));
+  options.own_agent = options.agent.socket;
   options.has_proxy = jump != nullptr;
   if (jump)
     plan.logins = {copy::kHandshakesAtOnce, jump->failure().empty() ? copy::kLoginAttempts : 1};
@@ -263,7 +280,8 @@ void add_cp(CommandSpec& app, Run& run) {
              "Hosts like a,user@b,gpu[01-16]. A folder becomes PATH/NAME; a file does if PATH "
              "is a folder or ends in a slash. For a source on a host, a plain PATH is on this host")
       ->required();
-  add_option(*command, "--hosts FILE", options->hosts_file, "Also copy to the hosts in this file");
+  add_option(*command, "--hosts FILE", options->hosts_file,
+             "Also copy to the hosts in this file; - reads stdin");
   add_option(*command, "--rsh COMMAND", options->ssh.rsh,
              "Use this shell command in place of ssh. It gets the host and sh as arguments");
   const auto add_for_ssh = [spec = command](const char* names, auto& value,
@@ -280,8 +298,9 @@ void add_cp(CommandSpec& app, Run& run) {
                  "while logins succeed")
       ->range(1, copy::kMaxCopyHosts)
       ->group(FlagGroup::kNetwork);
-  add_option(*command, "--port PORT", options->port,
-             "The TCP port on which the hosts serve each other; any free one by default")
+  add_option(
+      *command, "--port PORT", options->port,
+      "The TCP port on which hosts without an agent serve each other; any free one by default")
       ->range(1, UINT16_MAX);
   add_option(*command, "--up-limit RATE", options->limits.up,
              "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
@@ -316,6 +335,9 @@ void add_cp(CommandSpec& app, Run& run) {
                   "For a link of a closed cluster as the source; the key stays on this host")
       ->group(FlagGroup::kNetwork);
   add_agent_options(*command, options->agent, true);
+  for (FlagSpec& flag : command->flags)
+    if (flag.name == "--no-agent")
+      flag.help = "Use no host's agent, and so neither its port nor its limits";
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "Give up on a host that is silent for this long; 0 waits forever");
   add_json_flag(*command, options->json, kJsonEventsHelp);

@@ -8,6 +8,7 @@
 #include "copy/host/host.h"
 #include "copy/location.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -15,6 +16,7 @@ namespace {
 
 struct CopyHostOptions : copy::HostOptions {
   bool only_checks = false;
+  AgentOptions agent_options;
 };
 
 // Some sudo keeps the login's variables, but root must leave no state in that home.
@@ -43,6 +45,7 @@ Result<int> serve_copy(const CopyHostOptions& given) {
   } else {
     take_own_home();
   }
+  if (!options.agent_options.never) options.agent = options.agent_options.socket;
   copy::run_host(options);
 }
 
@@ -58,6 +61,7 @@ void add_cp_host(CommandSpec& app, Run& run) {
              "Only say whether the version is supported");
   add_option(*command, "--home", options->home, "Under sudo: the login's HOME");
   add_option(*command, "--connection", options->connection, "Under sudo: its SSH_CONNECTION");
+  add_agent_options(*command, options->agent_options, true);
 }
 
 }  // namespace p2p::cli

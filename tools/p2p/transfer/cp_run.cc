@@ -17,6 +17,7 @@
 #include "copy/source_limits.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
+#include "os/neighbour_table.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/progress_line.h"
@@ -31,6 +32,7 @@ constexpr std::size_t kBarColumns = 10, kBarNameColumns = 16;
 constexpr std::size_t kMaxNamedPaths = 3;
 // The binary is not relayed, so more uploads than this get a notice.
 constexpr std::size_t kMaxSilentUploads = 50;
+constexpr const char* kWithoutAgent = "copying without the agent and its limits: ";
 
 copy::SourceLimits own_limits() {
   rlimit files{RLIM_INFINITY, RLIM_INFINITY};
@@ -54,7 +56,8 @@ class CopyRun {
              [this](std::size_t i, const copy::Frame& frame) { shells_[i]->send(frame); },
              std::bind_front(&CopyRun::on_change, this),
              std::bind_front(&CopyRun::on_outcome, this),
-             std::bind_front(&CopyRun::on_warning, this)},
+             std::bind_front(&CopyRun::on_warning, this),
+             std::bind_front(&CopyRun::on_left_agent, this)},
             began_),
         shells_(names_.size()) {}
 
@@ -67,6 +70,8 @@ class CopyRun {
     loop_.run();
     shells_.clear();
     line_.wipe();
+    for (const auto& [reason, hosts] : without_agent_)
+      if (!hosts.empty()) net::log_warn(copy::host_ranges(hosts), ": ", kWithoutAgent, reason);
     if (!options_.json)
       for (const auto& [number, why] : failures_) net::log_error(named(number, why.message));
     if (const auto& why = coordinator_.source_failure())
@@ -137,6 +142,15 @@ class CopyRun {
   void on_warning(std::optional<std::size_t> sender, const std::string& text) {
     // Most hosts have the same to say.
     if (warnings_.insert(text).second) net::log_warn(sender ? named(*sender, text) : text);
+  }
+
+  // The first host with each reason is named at once, and the others together at the end.
+  void on_left_agent(std::size_t number, const std::string& reason) {
+    const auto [hosts, is_first] = without_agent_.try_emplace(reason);
+    if (is_first || names_[number].empty())
+      net::log_warn(named(number, kWithoutAgent + reason));
+    else
+      hosts->second.push_back(names_[number]);
   }
 
   void tick() {
@@ -232,6 +246,11 @@ class CopyRun {
       if (const std::string words = shells_[number]->last_words();
           why.cause == Cause::kTimeout && !words.empty())
         why.message += ": " + words;
+      // All shells stay open, so no entry of that table expires.
+      if (const auto overflow =
+              why.code == ErrorCode::kUnreachable ? find_neighbour_overflow() : std::nullopt)
+        absl::StrAppend(&why.message, "; on the host of cp, ", overflow->what, ": ",
+                        overflow->advice);
       json.update({{"message", why.message},
                    {"exit_code", exit_code_of(why.code)},
                    {"cause", json_cause(exit_code_of(why.code), why.cause)}});
@@ -302,6 +321,7 @@ class CopyRun {
   net::Timer timer_{loop_, [this] { tick(); }};
   std::map<std::size_t, Error> failures_;
   std::set<std::string> warnings_, paths_;
+  std::map<std::string, std::vector<std::string>> without_agent_;  // hosts, by their reason
   std::size_t unchanged_ = 0, uploads_ = 0;
   UpdateCounts changes_;                                // of all hosts together
   std::deque<std::pair<Time, std::uint64_t>> history_;  // of the bytes that the hosts lack
@@ -311,7 +331,8 @@ class CopyRun {
 }  // namespace
 
 Status run_copy(const copy::Coordinator::Plan& plan, const CopyRunOptions& options) {
-  P2P_ASSIGN(const copy::Bootstrap bootstrap, copy::Bootstrap::make(plan.timeout));
+  P2P_ASSIGN(copy::Bootstrap bootstrap, copy::Bootstrap::make(plan.timeout));
+  if (!options.own_agent.empty()) bootstrap.local_command.push_back("--agent=" + options.own_agent);
   P2P_ASSIGN(const auto processes, copy::ShellProcesses::make());
   return CopyRun(options, plan, bootstrap, *processes).run();
 }

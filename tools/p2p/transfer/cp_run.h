@@ -8,6 +8,7 @@ namespace p2p::cli {
 
 struct CopyRunOptions {
   copy::SshCommand ssh;
+  std::string own_agent;  // the socket of this host's agent, unless it is the default
   bool as_root = false, json = false;
   bool has_proxy = false;  // a jump host or a ProxyCommand
 };
