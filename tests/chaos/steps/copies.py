@@ -1,18 +1,24 @@
-"""`p2p cp` to three hosts, whose shells run on this machine. They keep one target across all steps."""
+"""`p2p cp` to three hosts, whose shells run on this machine and use the cluster's agents. They keep one target across all steps."""
 
 import contextlib
 import os
+import signal
 import threading
 
-from tests.chaos.data import CONTENTS, FOLDERS, read_tree, summary, write_tree
+from tests.chaos.data import CONTENTS, FOLDERS, noise, read_tree, summary, write_tree
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps.outages import running
 from tests.chaos.steps.updates import ENDINGS, OWN, files_at
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, check, require
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, SILENT, check, eventually, require
 from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
-SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""
+SHELL = """sh -c 'cd "$RECEIVERS/$0" && P2P_AGENT=$AGENTS/$0/sock exec "$1"'"""
+
+
+def shell_in(world, root):
+    return f"RECEIVERS={root} AGENTS={world.folder} PATH={root}/bin:{os.defpath} {SHELL}"
 
 
 @step(1, host=HOSTS, item=FOLDERS, update=YES_NO, dead=("no", "no", "yes"), kill=ENDINGS, several=YES_NO)
@@ -25,7 +31,7 @@ def copy_to_hosts(world, host, item, update, dead, kill, several):
         (root / "bin").mkdir()
         (root / "bin/p2p").symlink_to(host.binary["path"])
     before = {name: files_at(root / name / "app") for name in RECEIVERS}
-    shell = f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}"
+    shell = shell_in(world, root)
     notes = [source.with_name("notes")] * (several == "yes")
     for note in notes:
         note.write_text("the same in every step")
@@ -46,6 +52,40 @@ def copy_to_hosts(world, host, item, update, dead, kill, several):
               "exit code 0 without one of several sources", detail)
     allowed = (UNREACHABLE,) if dead == "yes" else (OK,)
     check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)
+
+
+@step(1.5, host=HOSTS, service=HOSTS, by=("SIGKILL", "SIGTERM", "none"), restarts=("yes", "no"), update=YES_NO)
+def copy_through_agents(world, host, service, by, restarts, update):
+    """Each receiver has the agent of its namesake, whatever the state of that. One agent stops during the copy."""
+    require(host.version == "tested" and world.services[service].up)
+    root = world.new_path(world.folder)
+    files = {"secret-of-cp": noise(str(root), 600_000), "sub/small": b"new"}
+    write_tree(source := root / "run", files)
+    for name in RECEIVERS:
+        write_tree(root / name, OWN | {"run/sub/small": b"old", "run/surplus": b""} if update == "yes" else OWN)
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+
+    process = host.start("cp", source, ",".join(RECEIVERS) + ":.", "--rsh", shell_in(world, root), "--up-limit", "600kB/s",
+                         *["--update", "--delete"] * (update == "yes"))
+    eventually(lambda: process.code is not None or any(root.glob("*/*.p2p-partial")) or any(root.glob("*/run/*.p2p-partial")))
+    for each in world.hosts.values():
+        if each.agent.up:
+            check(b'"name":"run"' not in each.succeed("list", "--json").out, BYTES, "an agent lists a content of cp", process)
+    if by != "none":
+        agent = running(world, service)
+        agent.stop(signal.Signals[by])
+        if restarts == "yes":
+            agent.start()
+
+    host.check_exit(process.finish(DEADLINE))
+    check(process.code == OK, LIVENESS, f"exit code {process.code} of cp through agents", process)
+    for name in RECEIVERS:
+        check(files_at(root / name / "run") == files, BYTES, "cp through agents left another tree", process)
+        check(read_tree(root / name / "logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
+        check(not any(world.hosts[name].store.rglob("secret-of-cp")), BYTES, "a store has a file of cp", process)
+    if any(each.agent.up and each.version != "tested" for each in world.hosts.values()):
+        check("without the agent" in process.err, SILENT, "cp bypassed an old agent without a word", process)
 
 
 @step(1, host=HOSTS, item=FOLDERS, update=YES_NO)
@@ -70,7 +110,7 @@ def copy_a_running_job(world, host, item, update):
     (source / "last.ckpt").write_bytes(versions[0])
     (job := threading.Thread(target=train)).start()
     try:
-        process = host.run("cp", source, ",".join(RECEIVERS) + ":.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}",
+        process = host.run("cp", source, ",".join(RECEIVERS) + ":.", "--rsh", shell_in(world, root),
                            *["--update", "--delete"] * (update == "yes"))
     finally:
         stop.set()
@@ -96,7 +136,7 @@ def copy_during_a_save(world, host, item, text):
     with open(source / "step2.saved.tmp", "wb", buffering=0) as file, open(source / "last.saved", "wb", buffering=0) as rewritten:
         file.write(fragment := (b"row\n" if text == "yes" else b"row\0") * 2000)
         rewritten.write(fragment)
-        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--update", "--delete")
+        process = host.run("cp", source, "a:.", "--rsh", shell_in(world, root), "--update", "--delete")
 
     found = files_at(root / "a/run")
     check(earlier.items() <= found.items(), DESTROYS, "cp deleted or replaced the last whole checkpoint", process)
@@ -114,7 +154,7 @@ def copy_open_files_as_they_are(world, host, item, text, overwrite):
 
     with open(source / "restarted.saved", "wb", buffering=0) as file:
         file.write(fragment)
-        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--as-is",
+        process = host.run("cp", source, "a:.", "--rsh", shell_in(world, root), "--as-is",
                            *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
 
     check(read_tree(root / "a/logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
@@ -132,7 +172,7 @@ def copy_without_an_unreadable_file(world, host, item, overwrite):
     (root / "bin").mkdir()
     (root / "bin/p2p").symlink_to(host.binary["path"])
 
-    process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "-L", "--skip-unreadable",
+    process = host.run("cp", source, "a:.", "--rsh", shell_in(world, root), "-L", "--skip-unreadable",
                        *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
     found = files_at(root / "a/run")
     check(earlier.items() <= found.items(), DESTROYS, "cp deleted files although it has skipped one", process)
@@ -154,7 +194,7 @@ def copy_files_of_another_group(world, host, item, overwrite):
             os.chown(source / path, -1, 3000)
 
     for flags in ([], ["--overwrite" if overwrite == "yes" else "--update"]):
-        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", *flags)
+        process = host.run("cp", source, "a:.", "--rsh", shell_in(world, root), *flags)
         check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp for another group", process)
         for path in ("team", "team/notes"):
             original, copy = (source / path).stat(), (root / "a/run" / path).stat()
