@@ -31,6 +31,7 @@ class PrivateNetwork final : public Network {
 
   node::SessionConfig session_config(const EntryRecord& record) const override {
     node::SessionConfig session = Network::session_config(record);
+    session.bandwidth = shared_bandwidth;
     return session;
   }
 

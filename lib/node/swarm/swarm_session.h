@@ -27,7 +27,8 @@ struct SessionConfig : peer::SessionConfig {
   Secret psk;     // a cluster key stands for all cluster keys, as they change
   // How others reach this host, for those who are announced to; empty: as it knows itself.
   std::vector<Endpoint> advertised = {};
-  std::string shown_name = {};  // of a blob, to those who may know names
+  std::string shown_name = {};                          // of a blob, to those who may know names
+  std::shared_ptr<net::Bandwidth> bandwidth = nullptr;  // if it shares set_limits() with others
 };
 
 struct PeerSample {
@@ -223,7 +224,8 @@ class SwarmSession final : public PeerHandler {
   std::stop_source stop_finding_;
   net::BandwidthLimits limits_;
   const std::shared_ptr<net::Bandwidth> bandwidth_ =
-      std::make_shared<net::Bandwidth>(transport_.bandwidth());
+      config_.bandwidth ? config_.bandwidth
+                        : std::make_shared<net::Bandwidth>(transport_.bandwidth());
 
   std::map<Endpoint, PeerFailure> failures_;
   std::unique_ptr<FetcherList> fetchers_;
