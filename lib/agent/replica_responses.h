@@ -49,9 +49,9 @@ struct ReplicateResult : RequestRow {
 };
 
 // The events "withdrawn" and "done" of "replicate" with `keep`.
-struct PrunedDigest {
+struct PrunedVersion {
   std::string name;
-  friend void json_fields(auto& f, PrunedDigest& r) { P2P_KEYS(kRequired, name); }
+  friend void json_fields(auto& f, PrunedVersion& r) { P2P_KEYS(kRequired, name); }
 };
 struct PruneResult {
   std::uint64_t exempt = 0;  // untagged digests whose requests are not as an import left them

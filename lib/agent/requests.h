@@ -241,7 +241,7 @@ struct ReplicateRequest {
   std::string own_signer = {};  // takes its place if only this one is an operator
   // For an import without `stored`: the imported tag or digest that has the items.
   std::string source = {};
-  // If set, the op prunes the imported repository `name` instead; see replica/import_pruner.h.
+  // If set, the op prunes the imported repository `name` instead; see replica/version_pruner.h.
   std::optional<std::uint64_t> keep = std::nullopt;
 
   friend void json_fields(auto& f, ReplicateRequest& r) {

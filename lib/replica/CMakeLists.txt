@@ -3,8 +3,8 @@ add_library(p2p_replica_core STATIC
   authority.cc
   holder.cc
   holder_file.cc
-  import_pruner.cc
-  import_stamp.cc
+  version_pruner.cc
+  version_stamp.cc
   imports.cc
   lister.cc
   message_codec.cc

@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "content/link.h"
 #include "crypto/digest.h"
-#include "replica/import_stamp.h"
+#include "replica/version_stamp.h"
 
 namespace p2p::replica {
 namespace {

@@ -6,13 +6,13 @@
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
-#include "replica/import_pruner.h"
 #include "replica/imports.h"
 #include "replica/items.h"
 #include "replica/planner.h"
 #include "replica/planner_links.h"
 #include "replica/requester.h"
 #include "replica/status_json.h"
+#include "replica/version_pruner.h"
 
 namespace p2p::replica {
 namespace {
@@ -211,7 +211,7 @@ class PruneSession : public agent::Session {
   void on_change() {
     pruner_.advance(links_.size());
     for (const std::string& name : pruner_.take_withdrawn())
-      tell_(agent::event_of("withdrawn", agent::PrunedDigest{name}));
+      tell_(agent::event_of("withdrawn", agent::PrunedVersion{name}));
 
     const auto& outcome = pruner_.outcome();
     if (!outcome || std::exchange(has_ended_, true)) return;
@@ -220,7 +220,7 @@ class PruneSession : public agent::Session {
   }
 
   const agent::Tell tell_;
-  ImportPruner pruner_;
+  VersionPruner pruner_;
   PlannerLinks links_;
   bool has_ended_ = false;
 };

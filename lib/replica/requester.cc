@@ -256,7 +256,7 @@ void Requester::stamp_untagged_digest(const Request& next) {
 
   Request stamped = *digest;
   ++stamped.version;  // any concurrent change outranks it
-  set_stamp(stamped, {ImportStamp::Kind::kEnded, next.version});
+  set_stamp(stamped, {VersionStamp::Kind::kEnded, next.version});
   overrides_.push_back(sealed(std::move(stamped), digest->base()));
 }
 
@@ -264,7 +264,7 @@ void Requester::stamp_untagged_digest(const Request& next) {
 void Requester::expect_tag(const Overview& overview) {
   const auto time =
       std::chrono::ceil<std::chrono::milliseconds>(std::max(kLease, change_.lifetime));
-  stamp_ = {ImportStamp::Kind::kExpected,
+  stamp_ = {VersionStamp::Kind::kExpected,
             overview.unix_ms + static_cast<std::uint64_t>(time.count())};
 }
 

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "replica/authority.h"
-#include "replica/import_stamp.h"
 #include "replica/stream.h"
+#include "replica/version_stamp.h"
 
 namespace p2p::replica {
 
@@ -125,7 +125,7 @@ class Requester : public Client {
   std::vector<RequestPtr> others_;
   std::vector<RequestPtr> replaced_;   // active requests of other signers with the same base
   std::vector<RequestPtr> overrides_;  // withdrawals of those, purges, or a stamped digest
-  std::optional<ImportStamp> stamp_;   // for each version that is submitted
+  std::optional<VersionStamp> stamp_;  // for each version that is submitted
   RequestId base_;
   Role role_ = Role::kUnrestricted;
   std::uint64_t first_version_ = 0;  // that was submitted

@@ -7,11 +7,11 @@
 
 #include "base/check.h"
 #include "replica/holder.h"
-#include "replica/import_pruner.h"
 #include "replica/lister.h"
 #include "replica/planner.h"
 #include "replica/requester.h"
 #include "replica/stream.h"
+#include "replica/version_pruner.h"
 
 namespace {
 
@@ -34,7 +34,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   Holder holder({.space = 1000}, {}, clock.now);
   Requester requester({.text = "app", .waits = true}, clock.now);
   Lister lister;
-  ImportPruner pruner({{.name = "p2p.invalid/app"}}, 0, clock.now);
+  VersionPruner pruner({{.name = "p2p.invalid/app"}}, 0, clock.now);
   Client* const clients[] = {&holder, &requester, &lister, &pruner};
   for (Client* client : clients) client->on_connected(1, clock.now);
   SessionId session = 0;

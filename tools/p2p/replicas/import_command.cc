@@ -167,7 +167,7 @@ Status prune_imports(const ImportOptions& options, const std::optional<client::C
                                       .keep = options.keep};
   done["withdrawn"] = nlohmann::json::array();
   const auto pruned = run_order(order, options, agent, [&](const nlohmann::json& event) {
-    const std::string digest = event.get<agent::PrunedDigest>().name;
+    const std::string digest = event.get<agent::PrunedVersion>().name;
     net::log_info("withdrew ", digest);
     done["withdrawn"].push_back(digest);
   });

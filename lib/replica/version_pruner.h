@@ -1,4 +1,4 @@
-// ImportPruner: withdraws a repository's oldest untagged digests, for `images import --keep`.
+// VersionPruner: withdraws a repository's oldest untagged digests, for `images import --keep`.
 // It does no I/O.
 //
 // It lists the requests of every planner, and then withdraws one digest at a time. A listing is no
@@ -18,21 +18,21 @@ namespace p2p::replica {
 inline constexpr Duration kPruneStallTime = std::chrono::seconds(10);
 
 // One planner's active requests of a repository.
-using RepositoryRequests = std::map<RequestId, RequestPtr>;
+using ListedVersions = std::map<RequestId, RequestPtr>;
 
 struct PrunePlan {
   std::deque<RequestPtr> surplus;  // the oldest first
-  std::size_t exempt = 0;          // untagged digests without a valid ImportStamp
+  std::size_t exempt = 0;          // untagged digests without a valid VersionStamp
 };
 // A tag counts if any planner lists it, and a digest only if all agree on it. `listings` must not
 // be empty. `unix_ms` is the earliest of the planners' clocks.
-PrunePlan plan_pruning(const std::vector<RepositoryRequests>& listings, std::uint64_t keep,
+PrunePlan plan_pruning(const std::vector<ListedVersions>& listings, std::uint64_t keep,
                        std::uint64_t unix_ms, const Authority& authority);
 
-class ImportPruner : public Client {
+class VersionPruner : public Client {
  public:
   // `change` has the signers, the sender, and the repository as its request's name.
-  ImportPruner(Change change, std::uint64_t keep, Time now)
+  VersionPruner(Change change, std::uint64_t keep, Time now)
       : change_(std::move(change)), keep_(keep), deadline_(now + kPruneStallTime) {}
 
   void on_connected(SessionId id, Time) override;
@@ -54,7 +54,7 @@ class ImportPruner : public Client {
     enum class State { kWaiting, kUnsettled, kAnswered };
     State state = State::kWaiting;
     std::deque<Message> outbox = {Query{Query::Kind::kPage}};
-    RepositoryRequests requests = {};
+    ListedVersions requests = {};
     RequestPtr last = nullptr;  // of the latest response
     Overview overview = {};
   };

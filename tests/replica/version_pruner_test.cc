@@ -1,4 +1,4 @@
-#include "replica/import_pruner.h"
+#include "replica/version_pruner.h"
 
 #include <catch2/catch.hpp>
 
@@ -9,10 +9,10 @@
 namespace p2p::replica {
 namespace {
 
-using StampKind = ImportStamp::Kind;
+using StampKind = VersionStamp::Kind;
 constexpr char kPrunedRepository[] = "p2p.invalid/app";
 
-Request built_digest(std::uint64_t number, ImportStamp stamp) {
+Request built_digest(std::uint64_t number, VersionStamp stamp) {
   Request request{.version = 7,
                   .copies = 1,
                   .name = kPrunedRepository,
@@ -32,8 +32,8 @@ Request tag_for(Request digest) {
   return digest;
 }
 
-RepositoryRequests listing_with(const std::vector<Request>& requests) {
-  RepositoryRequests listing;
+ListedVersions listing_with(const std::vector<Request>& requests) {
+  ListedVersions listing;
   for (const Request& request : requests) listing[request.id] = test::shared(request);
   return listing;
 }
@@ -61,8 +61,8 @@ TEST_CASE("an import's stamp is valid only for its version, and only whole") {
   Random random(1);
   for (int round = 0; round < 500; ++round) {
     Request request{.version = random.next(), .owner = std::string(random.below(500), 'x')};
-    const ImportStamp stamp{random.chance(0.5) ? StampKind::kEnded : StampKind::kExpected,
-                            random.next()};
+    const VersionStamp stamp{random.chance(0.5) ? StampKind::kEnded : StampKind::kExpected,
+                             random.next()};
     set_stamp(request, {});
     set_stamp(request, stamp);
     REQUIRE(stamp_of(request) == stamp);
@@ -104,7 +104,7 @@ TEST_CASE("an unsigned digest displaces none of an operator") {
 }
 
 TEST_CASE("pruning needs every planner, and loses against a concurrent change") {
-  ImportPruner pruner({{.name = kPrunedRepository}}, 0, Time());
+  VersionPruner pruner({{.name = kPrunedRepository}}, 0, Time());
   Request digest = untagged_at(1);
   pruner.on_connected(1, Time());
 
@@ -135,7 +135,7 @@ TEST_CASE("pruning reads all pages of 3,000 builds") {
   for (const Message& message : {Message(test::hello(1)), Message(Synced())})
     REQUIRE(static_cast<bool>(planner.on_message(2, message, Clock())));
 
-  ImportPruner pruner({{.name = kPrunedRepository}}, 10, Time());
+  VersionPruner pruner({{.name = kPrunedRepository}}, 10, Time());
   pruner.on_connected(1, Time());
   while (const auto sent = pruner.poll(1)) {
     REQUIRE(static_cast<bool>(planner.on_message(1, *sent, Clock())));
@@ -155,7 +155,7 @@ TEST_CASE("a tag's digest is stamped before the tag moves, also with a clock tha
   const auto submitted = play_planner(requester, 1, {untagged_at(1), tag_for(untagged_at(1))});
   REQUIRE(submitted.size() == 2);
   CHECK(submitted[0].name == untagged_at(1).name);
-  CHECK(stamp_of(submitted[0]) == ImportStamp{StampKind::kEnded, 8});
+  CHECK(stamp_of(submitted[0]) == VersionStamp{StampKind::kEnded, 8});
 }
 
 TEST_CASE("an import restores its expiry if a concurrent one has shortened it") {

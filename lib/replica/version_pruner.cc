@@ -1,18 +1,18 @@
-#include "replica/import_pruner.h"
+#include "replica/version_pruner.h"
 
 #include <set>
 
 #include "base/take_front.h"
-#include "replica/import_stamp.h"
 #include "replica/imports.h"
+#include "replica/version_stamp.h"
 
 namespace p2p::replica {
 namespace {
 
 constexpr Duration kUnsettledPause = std::chrono::milliseconds(250);
 
-bool all_list(const std::vector<RepositoryRequests>& listings, const Request& request) {
-  return std::ranges::all_of(listings, [&](const RepositoryRequests& listing) {
+bool all_list(const std::vector<ListedVersions>& listings, const Request& request) {
+  return std::ranges::all_of(listings, [&](const ListedVersions& listing) {
     const auto found = listing.find(request.id);
     return found != listing.end() && *found->second == request;
   });
@@ -20,10 +20,10 @@ bool all_list(const std::vector<RepositoryRequests>& listings, const Request& re
 
 }  // namespace
 
-PrunePlan plan_pruning(const std::vector<RepositoryRequests>& listings, std::uint64_t keep,
+PrunePlan plan_pruning(const std::vector<ListedVersions>& listings, std::uint64_t keep,
                        std::uint64_t unix_ms, const Authority& authority) {
   std::set<std::string> tagged;
-  for (const RepositoryRequests& listing : listings)
+  for (const ListedVersions& listing : listings)
     for (const auto& [id, request] : listing)
       if (is_import_tag(*request)) tagged.insert(digest_name_of(*request));
 
@@ -34,7 +34,8 @@ PrunePlan plan_pruning(const std::vector<RepositoryRequests>& listings, std::uin
     const auto stamp = stamp_of(*request);
     plan.exempt += !stamp;
     if (!stamp || !all_list(listings, *request)) continue;
-    const bool awaits_tag = stamp->kind == ImportStamp::Kind::kExpected && stamp->unix_ms > unix_ms;
+    const bool awaits_tag =
+        stamp->kind == VersionStamp::Kind::kExpected && stamp->unix_ms > unix_ms;
     if (!awaits_tag) by_time.emplace(stamp->unix_ms, request);
   }
 
@@ -49,24 +50,24 @@ PrunePlan plan_pruning(const std::vector<RepositoryRequests>& listings, std::uin
   return plan;
 }
 
-void ImportPruner::on_connected(SessionId id, Time) {
+void VersionPruner::on_connected(SessionId id, Time) {
   sessions_.emplace(id, Session());
   if (plan_ && !outcome_) outcome_ = unreachable_error("the trackers or members have changed");
 }
 
-void ImportPruner::on_closed(SessionId id, Time) {
+void VersionPruner::on_closed(SessionId id, Time) {
   sessions_.erase(id);
   if (plan_ && !outcome_)
     outcome_ = unreachable_error(Cause::kConnectionLost, "a tracker or member has disconnected");
 }
 
-std::optional<Message> ImportPruner::poll(SessionId id) {
+std::optional<Message> VersionPruner::poll(SessionId id) {
   auto& outbox = sessions_.at(id).outbox;
   if (outcome_ || outbox.empty()) return std::nullopt;
   return take_front(outbox);
 }
 
-void ImportPruner::on_message(SessionId id, const Message& message, Time now) {
+void VersionPruner::on_message(SessionId id, const Message& message, Time now) {
   Session& session = sessions_.at(id);
   if (const auto* tally = std::get_if<Tally>(&message)) {
     session.last = tally->request;
@@ -89,7 +90,7 @@ void ImportPruner::on_message(SessionId id, const Message& message, Time now) {
     session.outbox.emplace_back(Query{Query::Kind::kPage, session.last->id});
 }
 
-void ImportPruner::on_timeout(Time now) {
+void VersionPruner::on_timeout(Time now) {
   if (now >= deadline_ && !outcome_)
     outcome_ = unreachable_error(
         Cause::kTimeout,
@@ -102,7 +103,7 @@ void ImportPruner::on_timeout(Time now) {
     if (session.state == Session::State::kUnsettled) session = Session();
 }
 
-void ImportPruner::advance(std::size_t planners) {
+void VersionPruner::advance(std::size_t planners) {
   if (outcome_ || sessions_.size() < std::max<std::size_t>(planners, 1)) return;
   for (const auto& [id, session] : sessions_)
     if (session.state != Session::State::kAnswered) return;
@@ -115,8 +116,8 @@ void ImportPruner::advance(std::size_t planners) {
     submit_withdrawal();
 }
 
-Status ImportPruner::make_plan() {
-  std::vector<RepositoryRequests> listings;
+Status VersionPruner::make_plan() {
+  std::vector<ListedVersions> listings;
   std::uint64_t unix_ms = UINT64_MAX;
   Authority authority;
   for (auto& [id, session] : sessions_) {
@@ -134,7 +135,7 @@ Status ImportPruner::make_plan() {
   return {};
 }
 
-void ImportPruner::submit_withdrawal() {
+void VersionPruner::submit_withdrawal() {
   const Request& listed = *plan_->surplus.front();
   const auto withdrawal = std::make_shared<const Request>(
       signer_ ? sign_request(listed.withdrawn(), listed.id, *signer_) : listed.withdrawn());
@@ -146,7 +147,7 @@ void ImportPruner::submit_withdrawal() {
   }
 }
 
-Status ImportPruner::confirm_withdrawal() {
+Status VersionPruner::confirm_withdrawal() {
   const RequestPtr listed = *take_front(plan_->surplus);
   for (const auto& [id, session] : sessions_) {
     // A planner with kMaxWithdrawals later ones forgets a withdrawal at once.
