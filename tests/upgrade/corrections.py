@@ -16,7 +16,7 @@ final    afterwards the two runs differ in so much that the rest of the script i
 of       the class of commands.py whose steps the function gets, as an instance; by default Step, for all
 """
 
-from tests.kit.harness import LIMIT, USAGE
+from tests.kit.harness import EXISTS, LIMIT, OK, USAGE
 from tests.upgrade.breaks import Correction
 from tests.upgrade.commands import Copy, Sync
 
@@ -42,6 +42,13 @@ def another_group_gets_no_more_than_others(copy):
     old, new = (int(mode, 8) for mode in modes)
     has_other_group = copy.new["facts"].get(f"group {copy.path}") != copy.new["facts"].get(f"group {copy.source}")
     return has_other_group and new & ~0o70 == old & ~0o70 and new & ~old == 0 and old & (old & 0o7) << 3 & ~new == 0
+
+
+@correction(step="Test for the path yourself if `fetch` must fail for any existing target", gain="a script can run a fetch again")
+def an_equal_target_is_up_to_date(step):
+    lines = [line for line in step.difference.lines if not line.startswith("upgrade ")]
+    is_repeated = step.words[0] == "fetch" and lines[-2:-1] == lines[-1:]
+    return is_repeated and step.exits == (EXISTS, OK) and step.is_about_output()
 
 
 ALLOW_EMPTY = "Pass `--allow-empty` to empty the copy of a prefix"

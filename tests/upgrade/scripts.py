@@ -98,7 +98,8 @@ class Author:
     # Copies
 
     def copy(self):
-        yield f"fetch @{self.use(self.new())} -o {self.new_target()} --json"
+        line = f"fetch @{self.use(self.new())} -o {self.new_target()} --json"
+        yield from [line] * (1 + (len(self.targets) % 3 == 1))
 
     def overwrite(self):
         if self.targets:

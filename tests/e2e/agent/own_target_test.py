@@ -153,7 +153,8 @@ class OnlyCopy(Sources):
         (host.got / "mine").touch()
         for code, flags in ((EXISTS, ()), (LIMIT, ("--update", "--delete", "--max-delete", 0))):
             self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--pin", *flags).wait(), code)
-        self.assertEqual((host.listed(), self.s3.sent), ({}, 0))
+        self.assertEqual(host.listed(), {})
+        self.assertLessEqual(self.s3.sent, 1)  # the access check of the comparison
 
     def test_store_only_takes_a_url_from_the_target(self):
         for url, files in ((PREFIX, self.files), (PREFIX + "d/1.bin", {".": self.files["d/1.bin"]})):

@@ -88,7 +88,7 @@ class Docs(EndToEnd):
         tree = command_help(self.env)
         flags = {tuple(command.words): command.flags + command.global_flags for command in all_commands(tree)}
         for page in CHECKED_PAGES:
-            for line in command_lines(page):
+            for line in (part for whole in command_lines(page) for part in re.split(r" \| (?=p2p )", whole)):
                 words = shlex.split(line, comments=True)[1:]
                 known = max((name for name in flags if tuple(words[:len(name)]) == name), key=len)
                 for flag in (word.partition("=")[0] for word in words if word.startswith("--")):
@@ -101,6 +101,7 @@ class Docs(EndToEnd):
         path = os.pathsep.join([os.path.dirname(os.path.abspath(BINARY)), os.environ["PATH"]])
         fetched = self.start("-c", example, link, env={"PATH": path}, binary=sys.executable)
         self.assertEqual((fetched.first_line(), fetched.wait()), ("fetched 1000 bytes to model", 0))
+        (self.folder / "model").write_text("edited")
         refused = self.start("-c", example, link, env={"PATH": path}, binary=sys.executable)
         self.assertEqual(refused.wait(), 1)
         self.assertIn("failed with ", refused.error_text())

@@ -471,7 +471,8 @@ class Workers(Prefix):
         self.fetch_to = fetch_to
         (first, second), release = self.start_workers(host, [(), ()])
         release()
-        self.assertEqual((first.wait(), second.wait()), (OK, EXISTS))
+        self.assertEqual((first.wait(), second.wait()), (OK, OK))
+        self.assertIn("is up to date", second.error_text())  # by a download of its own, and not "by the other process"
 
     @cases(("url", False), ("url", True), ("link", False), ("link", True))
     def test_workers_with_different_parts_add_their_files(self, kind, agent):

@@ -7,6 +7,7 @@
 #include "os/state_file.h"
 #include "storage/download/part_record.h"
 #include "storage/download/place.h"
+#include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {
 namespace {
@@ -21,21 +22,48 @@ Result<AlreadyFetched> look_up_place(Job job, const NetworkOptions& options) {
   return AlreadyFetched{found, intended_place(target.output, *found.manifest)};
 }
 
-// Returns the target if it equals what the job would put there.
-Result<std::optional<AlreadyFetched>> compare_result(Job job, const NetworkOptions& options) {
+// The comparison of a dry run. A download is needed only for the files that stay undecided.
+Result<bool> has_no_changes(const Job& job, const NetworkOptions& options, bool may_download) {
+  const auto changes = [&](bool downloads) -> Result<UpdateCounts> {
+    Job preview = job;
+    track_objects(preview.request);
+    P2P_ASSIGN(const auto plan,
+               plan_update(std::move(preview), engine_starter(options), downloads));
+    return plan->counts();
+  };
+
+  P2P_ASSIGN(UpdateCounts counts, changes(false));
+  const bool is_undecided =
+      counts.unverified > 0 && counts == UpdateCounts{.unverified = counts.unverified};
+  if (is_undecided && may_download) P2P_SET(counts, changes(true));
+  return counts == UpdateCounts();
+}
+
+// Returns the target if an update with the job's placement would not change it.
+Result<std::optional<AlreadyFetched>> compare_result(Job job, const NetworkOptions& options,
+                                                     bool may_download) {
+  const std::optional<AlreadyFetched> differs;
   engine::Target& target = *job.request.target;
   // --overwrite also removes the files outside a selection, which a comparison skips.
   if ((target.output && !may_exist(*target.output)) ||
       (target.overwrite && !job.request.part.empty()))
-    return std::optional<AlreadyFetched>();
+    return differs;
   P2P_ASSIGN(AlreadyFetched result, look_up_place(job, options));
-  if (!may_exist(result.path)) return std::optional<AlreadyFetched>();
+  if (!may_exist(result.path)) return differs;
+
+  if (auto* const link = job.request.link())
+    link->known_manifest = std::make_shared<const Bytes>(encode_manifest(*result.found.manifest));
   target.placement.updates = true;
-  target.placement.deletes = target.overwrite;
-  track_objects(job.request);
-  P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options), job.agent.has_value()));
-  const bool is_equal = plan->root() && plan->lines().empty() && plan->notes().empty();
-  return is_equal ? std::optional(std::move(result)) : std::nullopt;
+  target.placement.deletes |= target.overwrite;
+  P2P_ASSIGN(const bool is_equal, has_no_changes(job, options, may_download));
+  return is_equal ? std::optional(std::move(result)) : differs;
+}
+
+// Whether the path can be a copy of some content, so that it is worth a search for the manifest.
+bool may_be_copy(const std::filesystem::path& path) {
+  std::error_code ignored;
+  return std::filesystem::is_directory(path, ignored) ||
+         std::filesystem::is_regular_file(std::filesystem::symlink_status(path, ignored));
 }
 
 }  // namespace
@@ -116,8 +144,31 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
   }
   if (placement.updates) return must_write;
   // The holder may have been killed after its last write.
-  const auto compared = compare_result(job, options);
+  const auto compared = compare_result(job, options, job.agent.has_value());
   return compared || compared.error().code == ErrorCode::kInterrupted ? compared : must_write;
+}
+
+Result<AlreadyFetched> find_equal_target(Job job, const NetworkOptions& options,
+                                         const Error& refusal) {
+  engine::Target& target = *job.request.target;
+  if (refusal.code != ErrorCode::kExists || refusal.cause == Cause::kInUse ||
+      target.placement.updates || target.overwrite || !may_be_copy(target.output.value_or(".")))
+    return refusal;
+
+  ProgressLine line;
+  line.draw("comparing the existing target with the content");
+  // A file that the content lacks is a difference too.
+  target.placement.deletes = target.placement.is_exact = true;
+  // The hashes of a link decide without a download, unless a chunk reaches beyond the selection.
+  const bool may_download = job.is_blob || !job.request.part.empty();
+  const auto compared = compare_result(std::move(job), options, may_download);
+  // A fetch into a recorded part has read its files already, and found a difference.
+  if (compared && *compared && !PartRecord::find((*compared)->path)) return **compared;
+  if (compared || compared.error().code == ErrorCode::kExists) return refusal;
+
+  if (compared.error().code == ErrorCode::kInterrupted) return compared.error();
+  return refusal.reworded(
+      refusal.message, ". It could not be compared with the content: ", compared.error().message);
 }
 
 }  // namespace p2p::cli

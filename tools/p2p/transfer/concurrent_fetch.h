@@ -35,4 +35,9 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
     FetchTurn& turn, Job& job, const NetworkOptions& options,
     const std::function<void(const engine::FetchWait&)>& on_wait);
 
+// For a job that has failed with `refusal`. Returns its target if that was in the way, but equals
+// the content. Otherwise returns the refusal. It writes nothing at the target. Blocks.
+Result<AlreadyFetched> find_equal_target(Job job, const NetworkOptions& options,
+                                         const Error& refusal);
+
 }  // namespace p2p::cli

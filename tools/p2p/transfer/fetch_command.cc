@@ -353,8 +353,9 @@ void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
   net::log_info(wait.what);
 }
 
-// Reports another process's result as that of this command, which still needs its own pin.
-Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& other) {
+// Reports an existing copy as the result of this command, which still needs its own pin.
+Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& other,
+                         const char* verdict) {
   const Manifest& manifest = *other.found.manifest;
   if (options.on_open) options.on_open(manifest);
   job.request.target.reset();
@@ -366,7 +367,7 @@ Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetc
   if (options.json)
     print_done(done, other.found.content);
   else if (net::logs(net::LogLevel::kInfo))
-    tell(other.path.string() + " was fetched by the other process");
+    tell(other.path.string() + verdict);
   return kOk;
 }
 
@@ -448,7 +449,7 @@ Result<int> fetch(const FetchOptions& given) {
                wait_for_turn(*turn, job, options, std::bind_front(show_wait, std::cref(options))));
     if (other) {
       turn->release();
-      return adopt_result(options, job, *other);
+      return adopt_result(options, job, *other, " was fetched by the other process");
     }
   }
   if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
@@ -458,7 +459,20 @@ Result<int> fetch(const FetchOptions& given) {
     if (job.request.pin && !options.dry_run) P2P_SET(options.pinned_as, pin_in_store(options, job));
     use_only_origin(job, options);
   }
-  return run_fetch(options, job, turn.get());
+
+  // A target that appears during the download is another program's, and no earlier result.
+  bool has_begun = false;
+  options.on_open = [&](const Manifest& manifest) {
+    has_begun = true;
+    if (given.on_open) given.on_open(manifest);
+  };
+  const Job planned = job;
+  const Result<int> fetched = run_fetch(options, job, turn.get());
+  if (fetched || has_begun || !request.target) return fetched;
+  P2P_ASSIGN(const AlreadyFetched equal, find_equal_target(planned, options, fetched.error()));
+  if (turn) turn->release();
+  warn_of_no_effect("--linger", "on a target that is up to date, unless you pass --update");
+  return adopt_result(options, planned, equal, " is up to date");
 }
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
@@ -482,7 +496,8 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
              "With --delete: empty the copy if a prefix has only folder markers left")
       ->group(FlagGroup::kUpdate);
   add_option(command, "--dry-run", options.dry_run, "With --update: only list what would change")
-      ->group(FlagGroup::kUpdate);
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
   add_option(command, "--rehash", options.placement.rehashes,
              "With --update: also hash the files that look unchanged since the last update")
       ->group(FlagGroup::kUpdate);
