@@ -189,7 +189,8 @@ void add_follow(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kHealth);
   add_own_option(*command, "--rollback-on-failure", &options->rolls_back,
                  "Return to the previous good release if --then or --check fails for a new one")
-      ->group(FlagGroup::kHealth);
+      ->group(FlagGroup::kHealth)
+      ->frequent();
   add_flag_option(*command, "--keep", options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, 1000);

@@ -373,6 +373,7 @@ void add_publish(CommandSpec& app, Run& run) {
              "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
              "run goes one good release further back")
       ->formerly("--back")
+      ->frequent()
       ->group(FlagGroup::kRollout)
       ->takes_number = true;
   add_option(*command, "--confirm", options->confirm,
