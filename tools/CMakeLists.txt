@@ -39,6 +39,7 @@ add_executable(p2p
   p2p/diagnostics/doctor_command.cc
   p2p/diagnostics/doctor_source.cc
   p2p/diagnostics/hosts_command.cc
+  p2p/diagnostics/lookup_view.cc
   p2p/diagnostics/query_commands.cc
   p2p/releases/current_cuts.cc
   p2p/releases/deploy_command.cc
@@ -89,6 +90,7 @@ add_executable(p2p
   p2p/transfer/private_archive.cc
   p2p/transfer/seed_command.cc
   p2p/transfer/seed_progress.cc
+  p2p/transfer/seed_versions.cc
   p2p/transfer/verify_command.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_units.cc
 )

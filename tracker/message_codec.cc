@@ -65,6 +65,9 @@ void fields_of(auto& fields, Is<Announce> auto& announce) {
 
 void fields_of(auto& fields, Is<Lookup> auto& lookup) {
   fields.number(lookup.want, kMaxPeersInMessage, "want");
+  if (!fields.is_next(FieldType::kFlag, lookup.watches)) return;
+  fields.flag(lookup.watches, "watches");
+  fields.check(lookup.watches, "watches", "false");
 }
 
 template <typename Fields>
@@ -109,6 +112,9 @@ void fields_of(auto& fields, Is<Report> auto& report) {
   fields.bytes(report.columns, kReportColumns, "columns");
   fields.check(report.columns.size() == column_count(report.chunks), "columns",
                "the count does not match the chunks");
+  if (!fields.is_next(FieldType::kNumber, report.added != 0)) return;
+  fields.numbers("added", report.added);
+  fields.check(report.added != 0, "added", "zero");
 }
 
 void fields_of(auto& fields, Is<ReportsRequest> auto& request) {
@@ -153,6 +159,23 @@ void fields_of(auto& fields, Is<ConnectBackResult> auto& result) {
   dialable_field(fields, result.dialled, "dialled");
   fields.flag(result.reached, "reached");
   fields.numbers("clock", result.clock);
+}
+
+void fields_of(auto& fields, Is<Figures> auto& figures) {
+  fields.numbers("unlisted", figures.unlisted);
+  fields.list(figures.peers, kFiguresInMessage, "peers", [&](auto& peer) {
+    fields.record("peer", [&] {
+      dialable_field(fields, peer.endpoint, "peer");
+      fields.numbers("tag", peer.tag);
+      fields.number(peer.state, PeerFigures::State::kPart, "state");
+      fields.number(peer.percent, kFullPercent, "percent");
+      fields.flag(peer.is_fresh, "fresh");
+      if (!fields.has_more(2, peer.rates.has_value())) return;
+      auto& rates = fields.present(peer.rates);
+      fields.number(rates.down, kMaxReportedRate, "down");
+      fields.number(rates.up, kMaxReportedRate, "up");
+    });
+  });
 }
 
 constexpr auto kMessageFields = [](auto& fields, auto& message) {

@@ -35,6 +35,9 @@ inline constexpr Duration kReportInterval = std::chrono::seconds(2);
 // A report that follows the last of its peer sooner is ignored, and tells of no newer rates.
 inline constexpr Duration kMinReportGap = std::chrono::seconds(1);
 inline constexpr Duration kMaxWatchLease = std::chrono::minutes(1);
+// The figures of an older report are not given to a Lookup.
+inline constexpr Duration kMaxFigureAge = std::chrono::seconds(4);
+inline constexpr std::size_t kFiguresInMessage = 32;
 inline constexpr std::size_t kReportColumns = 64;
 inline constexpr std::uint8_t kFullColumn = 255;
 inline constexpr std::size_t kMaxReportNameBytes = 255;
@@ -153,6 +156,9 @@ constexpr bool is_finished_part(std::uint16_t have_permille, bool complete) {
 struct Lookup {
   SwarmId swarm;
   std::uint8_t want = 0;
+  // A person is looking: the owner asks the peers for reports, and sends Figures before the
+  // Handout. Version 0.8.0 ignores this.
+  bool watches = false;
   bool operator==(const Lookup&) const = default;
 };
 
@@ -210,6 +216,9 @@ struct Report {
   // For each of column_count(chunks) columns the share of its chunks that the peer has, of
   // kFullColumn; that exactly where it has all.
   Bytes columns;
+  // The Unix time at which the peer first had or wanted the content. Only beside a name; 0:
+  // unknown.
+  std::uint32_t added = 0;
   bool operator==(const Report&) const = default;
 };
 
@@ -264,6 +273,29 @@ struct ConnectBackResult {
   bool operator==(const ConnectBackResult&) const = default;
 };
 
+struct PeerFigures {
+  enum class State : std::uint8_t { kFetching, kComplete, kPart };
+  struct Rates {
+    std::uint64_t down = 0, up = 0;  // those of its latest Report
+    bool operator==(const Rates&) const = default;
+  };
+  Endpoint endpoint;
+  std::uint32_t tag = 0;  // the start of its id, since hosts behind a NAT may share an endpoint
+  State state = State::kFetching;
+  std::uint8_t percent = 0;
+  bool is_fresh = false;            // it has reported within kMaxFigureAge
+  std::optional<Rates> rates = {};  // from its second report on
+  bool operator==(const PeerFigures&) const = default;
+};
+
+// Some of the peers for a Lookup that watches. There is at least one such message.
+struct Figures {
+  SwarmId swarm;
+  std::uint32_t unlisted = 0;  // the peers that are in none of these messages
+  std::vector<PeerFigures> peers = {};
+  bool operator==(const Figures&) const = default;
+};
+
 // Column i has the chunks from i * chunks / columns on, up to those of the next.
 inline constexpr std::size_t column_count(std::uint32_t chunks) {
   return chunks < kReportColumns ? chunks : kReportColumns;
@@ -271,29 +303,30 @@ inline constexpr std::size_t column_count(std::uint32_t chunks) {
 
 // A message's number is its place here, from 1.
 using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, ReportsRequest,
-                             Reports, ReplicaFrame, ConnectBack, ConnectBackResult>;
+                             Reports, ReplicaFrame, ConnectBack, ConnectBackResult, Figures>;
 
 // Canonical msgpack, an array whose first element is the message's number:
 //
 //   Announce  [1, swarm, event, port, complete, have_permille, want, [endpoint...],
 //             zone, starving, [local], reachable, word,
 //             [is_first, sealed, name, release, state, runs, host, [shown rollout]], [mark]]
-//   Lookup    [2, swarm, want]
+//   Lookup    [2, swarm, want, watches]
 //   Handout   [3, swarm, interval_ms,
 //             [[endpoint, complete, far, local] or [endpoint, have_percent]...], disconnect, word]
 //   Refusal   [4, swarm, text]
 //   Watch     [5, swarm, lease_ms]
-//   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns]
+//   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns, added]
 //   ReportsRequest  [7, swarm, after, only_first]
 //   Reports   [8, swarm, [[follower, sealed]...], [[[lease]...], status..., outcome]]
 //   ReplicaFrame  [9, stream, acked, closes, data]
 //   ConnectBack   [10, token, port]
 //   ConnectBackResult  [11, token, endpoint, reached, clock]
+//   Figures   [12, swarm, unlisted, [[endpoint, tag, state, percent, fresh, down, up]...]]
 //
-// `[local]` and `reachable` are left out if there is none; `disconnect` and a peer's `local` if
-// false. `word` is a binary, and left out where there is none. A swarm is a binary of 32 bytes. An
-// endpoint is a binary of 6 or 18 bytes: the address in its shortest form (so never an IPv4 address
-// mapped into IPv6), then the port, big-endian.
+// `[local]` and `reachable` are left out if there is none; `disconnect`, `watches` and a peer's
+// `local` if false; `added` if 0. `word` is a binary, and left out where there is none. A swarm is
+// a binary of 32 bytes. An endpoint is a binary of 6 or 18 bytes: the address in its shortest form
+// (so never an IPv4 address mapped into IPv6), then the port, big-endian.
 //
 // encode trusts its argument. decode refuses whatever is not a message within its limits: unknown
 // numbers, wrong types, missing elements, peers that nobody could dial, and any spelling that

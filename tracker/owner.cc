@@ -319,6 +319,7 @@ void Owner::on_lookup(ConnectionId id, Connection& connection, const Lookup& loo
   if (!serves(lookup.swarm)) return refuse(id, lookup.swarm, "not served here");
   const Duration interval = draw_interval();
   note_use(connection, interval);
+  if (lookup.watches) send_figures(id, connection, lookup.swarm);
   send(id, Handout{lookup.swarm, interval, handout(lookup.swarm, connection, lookup.want, true)});
 }
 

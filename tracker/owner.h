@@ -65,9 +65,9 @@
 // (tracker/name_table.h). With `share` the last word is in the store too: it is asked for when a
 // name gets its first follower here, whose answer does not wait for it.
 //
-// While somebody watches a swarm (watch(), again at least every kWatchFor), its peers here are
-// asked for reports (owner_watch.cc): at most kMaxWatchedPeers of a swarm, the first that there
-// are, and then some by lot. Where nobody does, nothing is asked for and a Report is ignored.
+// While somebody watches a swarm (watch() or a Lookup, again at least every kWatchFor), its peers
+// here are asked for reports (owner_watch.cc): at most kMaxWatchedPeers of a swarm, those that
+// fetch first. Where nobody does, nothing is asked for and a Report is ignored.
 #pragma once
 
 #include <algorithm>
@@ -150,6 +150,7 @@ struct WatchedPeer {
   std::uint64_t best_down = 0, best_up = 0;
   // Smoothed over some reports.
   double down = 0, up = 0;
+  bool has_rates = false;  // a peer measures them between two reports
 };
 
 struct WatchedSwarm {
@@ -386,6 +387,8 @@ class Owner {
 
   // owner_watch.cc
   void on_report(ConnectionId id, const Connection& connection, const Report& report);
+  void send_figures(ConnectionId id, const Connection& to, const SwarmId& swarm);
+  void choose_watched(const SwarmId& swarm, WatchedSwarm& watched);
   void ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched, Duration lease);
 
   // owner_store.cc

@@ -141,6 +141,17 @@ std::vector<TableEntry> PeerTable::page(const SwarmId& swarm, std::size_t first,
   return entries;
 }
 
+std::vector<TableEntry> PeerTable::incomplete(const SwarmId& swarm, std::size_t count) const {
+  std::vector<TableEntry> entries;
+  const Swarm* found = find_swarm(swarm);
+  if (found == nullptr) return entries;
+
+  for (const Group group : {kPublic, kLoopback, kListensNowhere})
+    for (std::size_t i = 0; i < found->groups[group].size() && entries.size() < count; ++i)
+      entries.push_back(entry_at(found->groups[group][i]));
+  return entries;
+}
+
 TableEntry PeerTable::entry_at(Slot slot) const {
   const Entry& entry = at(slot);
   const Zone* zone = zone_of(slot);

@@ -122,6 +122,8 @@ class PeerTable {
   // Up to `count` entries of the swarm from position `first` on; fewer only at its end. For copying
   // a swarm elsewhere bit by bit: between two calls the order changes where entries come and go.
   std::vector<TableEntry> page(const SwarmId& swarm, std::size_t first, std::size_t count) const;
+  // Up to `count` entries that are not complete.
+  std::vector<TableEntry> incomplete(const SwarmId& swarm, std::size_t count) const;
 
   // Up to `want` (at most kMaxPeersInMessage) different entries that can be dialled, at random and
   // in random order, never `asker` itself. Entries at loopback addresses are given only to askers

@@ -18,6 +18,8 @@ PeerView peer_of(const TableEntry& entry, const WatchedPeer* watched, Time now) 
   peer.percent = entry.complete ? kFullPercent : entry.have_percent;
   if (watched == nullptr || !watched->report || now - watched->reported > kReportKept) return peer;
   peer.report = watched->report;
+  peer.reported = watched->reported;
+  peer.has_rates = watched->has_rates;
   peer.down = watched->down;
   peer.up = watched->up;
   peer.best_down = watched->best_down;
@@ -61,6 +63,10 @@ void take_content(SwarmView& view) {
   const auto most = std::max_element(
       told.begin(), told.end(), [](const auto& a, const auto& b) { return a.second < b.second; });
   if (most != told.end()) std::tie(view.bytes, view.chunks, view.name) = most->first;
+
+  for (const PeerView& peer : view.peers)
+    if (const std::uint32_t added = peer.report ? peer.report->added : 0; added != 0)
+      view.added = view.added == 0 ? added : std::min(view.added, added);
 }
 
 std::optional<double> limit_of(const SwarmView& view) {

@@ -33,6 +33,8 @@ struct PeerView {
   std::uint64_t best_down = 0, best_up = 0;
   bool behind = false, slow = false;
   bool has_part = false;  // see is_finished_part()
+  Time reported = Time::min();
+  bool has_rates = false;
 
   bool is_fetching() const { return !complete && !has_part; }
 };
@@ -42,6 +44,7 @@ struct SwarmView {
   std::string name;  // empty: not told
   std::uint64_t bytes = 0;
   std::uint32_t chunks = 0;  // 0: not told
+  std::uint32_t added = 0;   // the earliest Report::added, or 0
   std::size_t reporting = 0;
   double down = 0, up = 0;  // of those that report
   // What the links could carry at most to those that fetch, all together, in bytes a second:

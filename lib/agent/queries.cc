@@ -65,11 +65,19 @@ Result<QueryResult> query_peers(net::SteppedLoop& loop, const node::QueryConfig&
     result.rows.push_back(LookupRow{owner.name, owner.address.to_string(), owner.status,
                                     result.swarm, owner.response, owner.asked, owner.responded});
   }
-  for (const auto& [endpoint, peer] : found.peers)
-    result.rows.push_back(LookupRow{.peer = endpoint.to_string(),
-                                    .complete = peer.complete,
-                                    .have_percent = peer.have_percent,
-                                    .told_by = {peer.told_by.begin(), peer.told_by.end()}});
+  for (const auto& [endpoint, peer] : found.peers) {
+    LookupRow row{.peer = endpoint.to_string(),
+                  .complete = peer.complete,
+                  .have_percent = peer.have_percent,
+                  .told_by = peer.told_by,
+                  .fresh = peer.figures && peer.figures->is_fresh};
+    if (peer.figures && peer.figures->rates) {
+      row.down_bytes_per_second = peer.figures->rates->down;
+      row.up_bytes_per_second = peer.figures->rates->up;
+    }
+    result.rows.push_back(row);
+  }
+  result.unlisted = found.unlisted;
   return result;
 }
 
@@ -151,7 +159,8 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
     return malformed_error("a list of the query has more than ", kMaxQueryAddresses, " addresses");
   // With the same bounds as --stall-timeout.
   P2P_ASSIGN(const double seconds, parse_seconds(std::to_string(request.timeout)));
-  const node::QueryConfig config{keys, request.join, request.known, from_seconds(seconds)};
+  const node::QueryConfig config{keys, request.join, request.known, from_seconds(seconds),
+                                 request.watches};
   if (request.op == "lookup") return query_peers(loop, config, request);
   if (config.join.empty() && config.known.empty())
     return malformed_error("the query has no member address");
@@ -168,7 +177,8 @@ QueryRequest query_request(const ClusterQuery& query) {
                        .trackers = query.trackers,
                        .members = query.join,
                        .statuses = query.statuses,
-                       .link = query.link};
+                       .link = query.link,
+                       .watches = query.watches};
   const bool names_owners =
       query.kind == ClusterQuery::Kind::kLookup &&
       !(query.trackers.empty() && query.link.trackers.empty() && query.link.seeders.empty());

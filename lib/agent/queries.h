@@ -29,6 +29,7 @@ struct ClusterQuery {
   Link link = {};                          // to look up
   std::vector<HostPort> join = {}, trackers = {};
   double timeout_seconds = 0;
+  bool watches = false;  // see node::QueryConfig
 };
 
 // The rows, as --json prints them. Those of "reachability" have only the first three keys.
@@ -52,10 +53,18 @@ struct LookupRow {
   bool complete = false;
   std::optional<int> have_percent = {};
   std::vector<std::string> told_by = {};
+  std::optional<std::string> host = {};  // the command adds it
+  bool fresh = false;                    // `have_percent` is from a report of the last seconds
+  std::optional<std::uint64_t> down_bytes_per_second = {}, up_bytes_per_second = {};
+
+  // A peer with a finished part has no share.
+  bool is_fetching() const { return !peer.empty() && !complete && have_percent; }
   friend void json_fields(auto& f, LookupRow& r) {
     P2P_KEYS(kSparse, peer);
     if (r.peer.empty()) P2P_KEYS(kRequired, owner, address, status, swarm, said, asked, answered);
-    if (!r.peer.empty()) P2P_KEYS(kRequired, complete, have_percent, told_by);
+    if (r.peer.empty()) return;
+    P2P_KEYS(kRequired, complete, have_percent, told_by);
+    P2P_KEYS(kOptional, host, fresh, down_bytes_per_second, up_bytes_per_second);
   }
 };
 
@@ -63,11 +72,13 @@ struct QueryResult {
   nlohmann::json rows = nlohmann::json::array();
   std::vector<std::string> warnings = {};
   std::size_t pinged = 0;  // of "reachability"
-  std::string swarm = {};  // of "lookup", as is the next
+  std::string swarm = {};  // of "lookup", as are the next
   bool responded = true;
+  std::optional<std::uint32_t> unlisted = {};  // see node::LookupResult
   friend void json_fields(auto& f, QueryResult& r) {
     P2P_KEYS(kRequired, rows, warnings);
     P2P_KEYS(kOptional, pinged, swarm, responded);
+    P2P_KEYS(kSparse, unlisted);
   }
 };
 

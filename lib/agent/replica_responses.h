@@ -18,12 +18,13 @@ struct RequestRow {
   // Only an imported image has these.
   std::string digest = {};
   std::int64_t imported = 0;
-  std::string renewal = {};  // of a tag that no present operator has signed: the command to run
+  std::string renewal = {};    // of a tag that no present operator has signed: the command to run
+  std::int64_t requested = 0;  // Unix time
   friend void json_fields(auto& f, RequestRow& r) {
     P2P_KEYS(kRequired, id, name, zone, state, reason, bytes, all, expires, wanted, complete,
              fetching, down);
     P2P_KEYS(kOptional, owner, content);
-    P2P_KEYS(kSparse, digest, imported, renewal);
+    P2P_KEYS(kSparse, digest, imported, renewal, requested);
   }
 };
 
@@ -37,25 +38,43 @@ struct ReplicateResult : RequestRow {
       P2P_KEYS(kSparse, unowned);
     }
   };
+  struct DownHost {
+    std::string name, address, zone;
+    friend void json_fields(auto& f, DownHost& r) { P2P_KEYS(kRequired, name, address, zone); }
+  };
   bool purged = false, was_requested = false;
   std::vector<Other> other_owners = {};
   std::vector<std::string> replaced = {};  // the owners whose requests an operator has replaced
+  // For a request for all hosts, if the planner tells them. The list may have only the first.
+  std::optional<std::uint32_t> down_host_count = {};
+  std::optional<std::vector<DownHost>> down_hosts = {};
   friend void json_fields(auto& f, ReplicateResult& r) {
     json_fields(f, static_cast<RequestRow&>(r));
     P2P_KEYS(kRequired, purged, was_requested);
     P2P_KEYS(kOptional, other_owners);
-    P2P_KEYS(kSparse, replaced);
+    P2P_KEYS(kSparse, replaced, down_host_count, down_hosts);
   }
 };
 
 // The events "withdrawn" and "done" of "replicate" with `keep`.
 struct PrunedVersion {
   std::string name;
-  friend void json_fields(auto& f, PrunedVersion& r) { P2P_KEYS(kRequired, name); }
+  std::string content = {};  // of a seed, as is the next
+  std::int64_t requested = 0;
+  friend void json_fields(auto& f, PrunedVersion& r) {
+    P2P_KEYS(kRequired, name);
+    P2P_KEYS(kSparse, content, requested);
+  }
 };
 struct PruneResult {
-  std::uint64_t exempt = 0;  // untagged digests whose requests are not as an import left them
-  friend void json_fields(auto& f, PruneResult& r) { P2P_KEYS(kRequired, exempt); }
+  std::uint64_t exempt = 0;  // see replica::PrunePlan
+  // The earlier versions that stay and never expire, and the id of the oldest one's request.
+  std::uint64_t lasting = 0, lasting_bytes = 0;
+  std::string oldest = {};
+  friend void json_fields(auto& f, PruneResult& r) {
+    P2P_KEYS(kRequired, exempt);
+    P2P_KEYS(kSparse, lasting, lasting_bytes, oldest);
+  }
 };
 
 // The event "request" of "replicas" and "hosts".
@@ -75,15 +94,22 @@ struct ListedRequest : RequestRow {
 
 // The event "host" of "hosts".
 struct ListedAgent {
+  struct Rates {
+    std::uint64_t up = 0, down = 0, peer_up = 0, peer_down = 0;
+    friend void json_fields(auto& f, Rates& r) {
+      P2P_KEYS(kRequired, up, down, peer_up, peer_down);
+    }
+  };
   std::string name, address, zone, version, state, problem;
   std::uint64_t last_seen_seconds = 0, space_bytes = 0, used_bytes = 0, replicas = 0;
   std::optional<std::uint64_t> free_bytes = {};
   bool enforces_operators = false;
   std::uint64_t max_replicas = kLegacyHostReplicas;
+  std::optional<Rates> rate_limits = {};  // unknown if the agent or planner is of version 0.8.0
   friend void json_fields(auto& f, ListedAgent& r) {
     P2P_KEYS(kRequired, name, address, zone, version, state, problem, last_seen_seconds,
              space_bytes, used_bytes, replicas, free_bytes);
-    P2P_KEYS(kOptional, enforces_operators, max_replicas);
+    P2P_KEYS(kOptional, enforces_operators, max_replicas, rate_limits);
   }
 };
 

@@ -200,6 +200,7 @@ struct QueryRequest {
   std::vector<Endpoint> known;
   std::vector<std::string> statuses;
   Link link;
+  bool watches = false;  // see node::QueryConfig
   friend void json_fields(auto& f, QueryRequest& r) {
     P2P_KEYS(kHint, op);
     P2P_KEYS(kRequired, timeout);
@@ -207,7 +208,7 @@ struct QueryRequest {
     if (r.op == "members") P2P_KEYS(kSparse, statuses);
     if (r.op != "lookup") return;
     P2P_KEYS(kRequired, link);
-    P2P_KEYS(kSparse, trackers, host_trackers, members);
+    P2P_KEYS(kSparse, trackers, host_trackers, members, watches);
   }
 };
 inline constexpr const char* kQueryOps[] = {"members", "reachability", "lookup"};
@@ -241,8 +242,10 @@ struct ReplicateRequest {
   std::string own_signer = {};  // takes its place if only this one is an operator
   // For an import without `stored`: the imported tag or digest that has the items.
   std::string source = {};
-  // If set, the op prunes the imported repository `name` instead; see replica/version_pruner.h.
+  // If set, the op prunes the imported repository `name` or the `series` instead; see
+  // replica/version_pruner.h.
   std::optional<std::uint64_t> keep = std::nullopt;
+  std::string series = {};  // of a seeded path; see replica::seed_series()
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -254,7 +257,7 @@ struct ReplicateRequest {
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
     P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer);
-    P2P_KEYS(kSparse, source, keep);
+    P2P_KEYS(kSparse, source, keep, series);
   }
 };
 

@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/hex_id.h"
+#include "base/local_time.h"
 #include "base/units.h"
 #include "content/bare_id.h"
 #include "crypto/digest.h"
@@ -367,15 +368,18 @@ Result<ContentId> Contents::find(const std::string& given) const {
             ? absl::StrCat(" (an id prefix needs at least ", kMinIdDigits, " digits)")
             : "",
         advice);
+
+  std::ranges::stable_sort(found, std::greater(), &EntryRecord::added);
   std::vector<std::string> each;
   for (const EntryRecord* record : found)
     if (each.size() < kShownCandidates)
       each.push_back(absl::StrCat(record->content.hex().substr(0, kShownIdDigits), " (",
                                   record->source().empty() ? record->name : record->source(), ", ",
-                                  format_bytes(record->bytes), ")"));
+                                  format_bytes(record->bytes), ", added ",
+                                  local_time_text(record->added), ")"));
   return usage_error("'", text, "' matches ", found.size(),
-                     " contents; pass one of these ids: ", absl::StrJoin(each, ", "),
-                     found.size() > each.size() ? ", ..." : "");
+                     " contents; pass one of these ids, the newest first: ",
+                     absl::StrJoin(each, ", "), found.size() > each.size() ? ", ..." : "");
 }
 
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {

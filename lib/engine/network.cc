@@ -92,6 +92,7 @@ node::SessionConfig Network::session_config(const EntryRecord& record) const {
     session.advertised = node::own_endpoints(config_.advertised, local);
   }
   session.zone = config_.zone;
+  session.added = static_cast<std::uint32_t>(record.added);
   session.schedule.max_window_bytes = pool_sizes().window_bytes;
   if (record.is_blob()) {
     session.may_read_origin = false;

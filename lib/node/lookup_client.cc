@@ -4,6 +4,8 @@
 #include <ctime>
 #include <utility>
 
+#include "tracker/swarm_view.h"
+
 namespace p2p::node {
 LookupClient::LookupClient(net::Loop& loop, const SwarmId& swarm, net::TransportConfig config)
     : loop_(loop),
@@ -43,8 +45,8 @@ void LookupClient::on_event(const net::Event& event) {
       question.end(std::vector<tracker::PeerRecord>());
       return transport_.close(event.connection);
     }
-    transport_.send(event.connection,
-                    tracker::Message(tracker::Lookup{swarm_, kMaxPeersInMessage}));
+    transport_.send(event.connection, tracker::Message(tracker::Lookup{swarm_, kMaxPeersInMessage,
+                                                                       question.options.watches}));
     const auto& request = question.options.connect_back;
     trace.awaits_connect_back = request.has_value();
     if (trace.awaits_connect_back) transport_.send(event.connection, tracker::Message(*request));
@@ -55,6 +57,13 @@ void LookupClient::on_event(const net::Event& event) {
   } else if (const auto* received = std::get_if<net::Received>(&event.what)) {
     const auto* message = std::get_if<tracker::Message>(&received->message);
     if (!message) return;
+    if (const auto* figures = std::get_if<tracker::Figures>(message)) {
+      if (!trace.figures) trace.figures = {swarm_, figures->unlisted};
+      auto& all = trace.figures->peers;
+      if (all.size() < tracker::kMaxViewedPeers)
+        all.insert(all.end(), figures->peers.begin(), figures->peers.end());
+      return;
+    }
     if (const auto* result = std::get_if<tracker::ConnectBackResult>(message)) {
       if (std::exchange(trace.awaits_connect_back, false)) trace.connect_back = *result;
       trace.clock_lead = std::int64_t{result->clock} - std::time(nullptr);

@@ -22,6 +22,7 @@ class LookupClient {
     std::vector<Secret> psks;     // tried in order, in place of the owner's
     bool handshake_only = false;  // for a peer: the answer is empty
     std::optional<tracker::ConnectBack> connect_back = std::nullopt;
+    bool watches = false;  // see tracker::Lookup
   };
   // How far a question has come.
   struct Trace {
@@ -31,6 +32,7 @@ class LookupClient {
     std::optional<tracker::ConnectBackResult> connect_back;
     std::int64_t clock_lead = 0;  // seconds by which the clock of that result was ahead of ours
     Time answered = kNever;
+    std::optional<tracker::Figures> figures = {};  // of all such messages
   };
 
   // The loop must outlive it.

@@ -1,5 +1,6 @@
 #include <algorithm>
 #include <span>
+#include <tuple>
 #include <utility>
 
 #include "base/counted.h"
@@ -13,6 +14,38 @@
 
 namespace p2p::node {
 namespace {
+
+// Without a tag, it is the first peer at the endpoint.
+LookupResult::Peer& peer_at(LookupResult& result, const Endpoint& endpoint,
+                            std::optional<std::uint32_t> tag) {
+  for (auto [each, end] = result.peers.equal_range(endpoint); each != end; ++each)
+    if (const auto& known = each->second.figures; !tag || !known || known->tag == *tag)
+      return each->second;
+  return result.peers.emplace(endpoint, LookupResult::Peer())->second;
+}
+
+void add_record(LookupResult::Peer& peer, const tracker::PeerRecord& record,
+                const std::string& owner) {
+  peer.complete |= record.complete;
+  // The larger share comes from the later announce.
+  peer.have_percent = std::max(peer.have_percent, record.have_percent);
+  if (std::ranges::count(peer.told_by, owner) == 0) peer.told_by.push_back(owner);
+}
+
+void add_figures(LookupResult& result, const tracker::Figures& told, const std::string& owner) {
+  using State = tracker::PeerFigures::State;
+  const auto rank = [](const tracker::PeerFigures& of) {
+    return std::tuple(of.state != State::kFetching, of.is_fresh, of.rates.has_value(), of.percent);
+  };
+
+  for (const tracker::PeerFigures& figures : told.peers) {
+    LookupResult::Peer& peer = peer_at(result, figures.endpoint, figures.tag);
+    if (!peer.figures || rank(figures) > rank(*peer.figures)) peer.figures = figures;
+    tracker::PeerRecord record{figures.endpoint, figures.state == State::kComplete};
+    if (figures.state != State::kPart) record.have_percent = figures.percent;
+    add_record(peer, record, owner);
+  }
+}
 
 class PeerLookup {
  public:
@@ -50,20 +83,25 @@ class PeerLookup {
   bool has_owners() const { return !owners_.empty(); }
 
   void collect(LookupResult& result) const {
+    std::size_t largest = 0;
     for (const Candidate& owner : owners_) {
       const std::string address = owner.address.where.to_string();
       result.owners.push_back({owner.member ? owner.member->hex() : address, owner.address.where,
                                owner.status, owner.request.has_value(), has_responded(owner),
                                summary(owner)});
       if (!has_responded(owner)) continue;
-      for (const tracker::PeerRecord& record : **response(owner)) {
-        LookupResult::Peer& peer = result.peers[record.endpoint];
-        peer.complete |= record.complete;
-        // The larger share comes from the later announce.
-        peer.have_percent = std::max(peer.have_percent, record.have_percent);
-        peer.told_by.push_back(owner.member ? owner.member->short_hex() : address);
+
+      const std::string name = owner.member ? owner.member->short_hex() : address;
+      if (const auto& figures = client_.trace(*owner.request).figures) {
+        add_figures(result, *figures, name);
+        largest = std::max(largest, figures->peers.size() + figures->unlisted);
+        result.unlisted = 0;
       }
+      for (const tracker::PeerRecord& record : **response(owner))
+        add_record(peer_at(result, record.endpoint, std::nullopt), record, name);
     }
+    if (largest > result.peers.size())
+      result.unlisted = static_cast<std::uint32_t>(largest - result.peers.size());
   }
 
  private:
@@ -80,7 +118,9 @@ class PeerLookup {
     while (!rest.empty() && wanted > 0) {
       const auto batch = rest.first(std::min(rest.size(), wanted));
       rest = rest.subspan(batch.size());
-      for (Candidate& owner : batch) owner.request = client_.ask(owner.address);
+      for (Candidate& owner : batch)
+        owner.request =
+            client_.ask(owner.address, {.psks = {owner.address.psk}, .watches = config_.watches});
       P2P_TRY(loop_.run_until(net::Loop::now() + config_.timeout, [&] {
         return std::ranges::all_of(
             batch, [&](const Candidate& owner) { return response(owner).has_value(); });
@@ -103,7 +143,9 @@ class PeerLookup {
     if (!owner.request) return "not queried";
     if (!response(owner)) return "no response";
     if (!*response(owner)) return response(owner)->error().message;
-    return counted((*response(owner))->size(), "peer");
+    const auto& figures = client_.trace(*owner.request).figures;
+    return counted(std::max((*response(owner))->size(), figures ? figures->peers.size() : 0),
+                   "peer");
   }
 
   net::SteppedLoop& loop_;

@@ -13,6 +13,7 @@
 #include "crypto/keyring.h"
 #include "gossip/member_table.h"
 #include "net/stepped_loop.h"
+#include "tracker/messages.h"
 
 namespace p2p::node {
 
@@ -21,6 +22,7 @@ struct QueryConfig {
   std::vector<HostPort> join;
   std::vector<Endpoint> known;  // where members may be, see known_on_this_host()
   Duration timeout{0};          // for each step
+  bool watches = false;         // a lookup makes the peers report, and gets their figures
 };
 
 struct MemberList {
@@ -54,11 +56,13 @@ struct LookupResult {
     bool complete = false;
     std::optional<std::uint8_t> have_percent;
     std::vector<std::string> told_by;
+    std::optional<tracker::PeerFigures> figures;  // the best that an owner has sent
   };
 
   SwarmId swarm;
   std::vector<Owner> owners;
-  std::map<Endpoint, Peer> peers;
+  std::multimap<Endpoint, Peer> peers;
+  std::optional<std::uint32_t> unlisted;  // further peers; set if an owner has sent figures
   std::vector<std::string> warnings;
 };
 

@@ -3,8 +3,6 @@ add_library(p2p_replica_core STATIC
   authority.cc
   holder.cc
   holder_file.cc
-  version_pruner.cc
-  version_stamp.cc
   imports.cc
   lister.cc
   message_codec.cc
@@ -15,6 +13,8 @@ add_library(p2p_replica_core STATIC
   stream.cc
   targets.cc
   ledger.cc
+  version_pruner.cc
+  version_stamp.cc
 )
 target_link_libraries(p2p_replica_core PUBLIC p2p_content p2p_tracker)
 

@@ -91,7 +91,8 @@ bool is_about(std::uint64_t bytes, std::uint64_t other) {
 }
 
 bool is_worth_reporting(const Health& health, const Health& reported) {
-  if (health.problem != reported.problem || health.pinned_bytes != reported.pinned_bytes)
+  if (health.problem != reported.problem || health.pinned_bytes != reported.pinned_bytes ||
+      health.limits != reported.limits)
     return true;
   return !is_about(health.free_bytes, reported.free_bytes) ||
          !is_about(health.capacity, reported.capacity) ||
@@ -365,8 +366,13 @@ void HolderService::report_health(Time now) {
     problems.push_back(owner->state_problem());
   if (const std::size_t failed = holder_.count(CopyState::kFailed); failed > 0)
     problems.push_back("it cannot store " + counted(failed, "replica"));
-  const Health health{space_.free_bytes, space_.capacity, space_.roomy_capacity,
-                      absl::StrJoin(problems, "; "), space_.pinned_replica_bytes};
+  const net::BandwidthLimits& limits = agent_.network().config().limits;
+  const Health health{space_.free_bytes,
+                      space_.capacity,
+                      space_.roomy_capacity,
+                      absl::StrJoin(problems, "; "),
+                      space_.pinned_replica_bytes,
+                      RateLimits{limits.up, limits.down, limits.peer_up, limits.peer_down}};
   if (is_worth_reporting(health, reported_)) holder_.set_health(reported_ = health);
 }
 

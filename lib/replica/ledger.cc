@@ -318,7 +318,8 @@ HostRow row_of(const Ledger& ledger, HostNumber number, Time now) {
       .problem = host.health.problem,
       .enforces = !hello.operators.empty(),
       .capacity = host.health.capacity - std::min(host.health.pinned_bytes, host.health.capacity),
-      .max_replicas = hello.max_replicas};
+      .max_replicas = hello.max_replicas,
+      .limits = host.health.limits};
   for (const RequestId& id : host.requests)
     if (const Copy& copy = ledger.entries.at(id).copies.at(number); !is_handed_over(host, copy))
       row.replicas += copy.state == CopyState::kComplete;

@@ -35,6 +35,8 @@ void Lister::on_message(SessionId id, const Message& message, Time now) {
     if (!rows.empty()) rows.back().locations.push_back(*location);
   } else if (const auto* host = std::get_if<HostRow>(&message)) {
     session.listing.hosts.push_back(*host);
+  } else if (const auto* limits = std::get_if<RateLimits>(&message)) {
+    if (!session.listing.hosts.empty()) session.listing.hosts.back().limits = *limits;
   } else if (const auto* overview = std::get_if<Overview>(&message)) {
     const std::uint32_t retired = responses_[id].overview.retired_followers;
     (responses_[id] = {*overview, now}).overview.retired_followers += retired;

@@ -8,10 +8,23 @@ constexpr std::size_t kMaxVersionBytes = 64;
 constexpr std::uint64_t kMaxUnixMs = std::uint64_t{1} << 50;
 
 template <typename Fields, typename Label>
-void label_fields(Fields& fields, Label& label) {
-  fields.clipped(label.name, kMaxHostLabelBytes, "name");
-  fields.clipped(label.address, kMaxHostLabelBytes, "address");
+void label_fields(Fields& fields, Label& label, std::size_t most = kMaxHostLabelBytes) {
+  fields.clipped(label.name, most, "name");
+  fields.clipped(label.address, most, "address");
   zone_field(fields, label.zone);
+}
+
+void limit_fields(auto& fields, auto& limits) {
+  fields.numbers("limit", limits.up, limits.down, limits.peer_up, limits.peer_down);
+}
+
+void down_hosts_field(auto& fields, auto& down_hosts) {
+  if (!fields.has_more(2, down_hosts.has_value())) return;
+  auto& down = fields.present(down_hosts);
+  fields.numbers("down_count", down.count);
+  fields.list(down.named, kMaxNamedDownHosts, "down_hosts", [&](auto& host) {
+    fields.record("host", [&] { label_fields(fields, host, kMaxDownLabelBytes); });
+  });
 }
 
 template <typename Fields, typename Any>
@@ -73,6 +86,7 @@ void message_fields(Fields& fields, Any& message) {
       fields.number(*count, UINT32_MAX, "count");
     fields.number(message.shortage, Shortage::kNoSource, "shortage");
     fields.clipped(message.reason, kMaxReasonBytes, "reason");
+    down_hosts_field(fields, message.down_hosts);
   } else if constexpr (std::is_same_v<Type, Location>) {
     label_fields(fields, message.host);
     fields.number(message.state, CopyState::kNoSource, "state");
@@ -98,8 +112,10 @@ void message_fields(Fields& fields, Any& message) {
     for (auto* bytes : {&message.free_bytes, &message.capacity, &message.roomy_capacity})
       fields.number(*bytes, UINT64_MAX, "bytes");
     fields.clipped(message.problem, kMaxProblemBytes, "problem");
-    if (fields.has_more(1, message.pinned_bytes > 0))
+    if (fields.has_more(1, message.pinned_bytes > 0 || message.limits))
       fields.number(message.pinned_bytes, UINT64_MAX, "pinned_bytes");
+    if (fields.has_more(1, message.limits.has_value()))
+      fields.record("limits", [&] { limit_fields(fields, fields.present(message.limits)); });
   } else if constexpr (std::is_same_v<Type, HostRow>) {
     label_fields(fields, message.host);
     fields.clipped(message.version, kMaxVersionBytes, "version");
@@ -115,6 +131,8 @@ void message_fields(Fields& fields, Any& message) {
     fields.flag(message.enforces, "enforces");
     if (fields.has_more(1, has_capacity)) fields.number(message.capacity, UINT64_MAX, "capacity");
     if (fields.has_more(1, has_limit)) fields.numbers("max_replicas", message.max_replicas);
+  } else if constexpr (std::is_same_v<Type, RateLimits>) {
+    limit_fields(fields, message);
   }
 }
 

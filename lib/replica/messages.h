@@ -4,7 +4,8 @@
 //   Ping
 // - planner -> holder: Order at any time; Pong for Synced and Ping
 // - command -> planner: Submit at any time; Query, one at a time
-// - planner -> command: for a Query, each Tally followed by its Locations, HostRows, Overview
+// - planner -> command: for a Query, each Tally followed by its Locations, each HostRow followed by
+// its RateLimits, Overview
 #pragma once
 
 #include <algorithm>
@@ -67,13 +68,20 @@ struct Hello {
   bool operator==(const Hello&) const = default;
 };
 
+// In bytes per second; 0: none.
+struct RateLimits {
+  std::uint64_t up = 0, down = 0, peer_up = 0, peer_down = 0;
+  bool operator==(const RateLimits&) const = default;
+};
+
 // The capacities include the host's present replicas, so they do not change as copies arrive.
 struct Health {
   std::uint64_t free_bytes = UINT64_MAX;      // of its disk; UINT64_MAX: unknown
   std::uint64_t capacity = UINT64_MAX;        // bytes of replicas that its store and disk can take
   std::uint64_t roomy_capacity = UINT64_MAX;  // the same without using the disk reserve
   std::string problem = {};
-  std::uint64_t pinned_bytes = 0;  // of replicas that a pin keeps too
+  std::uint64_t pinned_bytes = 0;         // of replicas that a pin keeps too
+  std::optional<RateLimits> limits = {};  // version 0.8.0 does not tell them
   bool operator==(const Health&) const = default;
 };
 
@@ -137,6 +145,7 @@ struct Query {
   };
   Kind kind = Kind::kById;
   RequestId id = {};
+  // With kPage and no extra, a planner may leave out the requests whose owner lacks this text.
   std::string text = {};
   enum class Extra : std::uint8_t {
     kNone,
@@ -162,6 +171,13 @@ enum class Shortage : std::uint8_t {
   kNoSource,  // no peer has the data
 };
 
+// The hosts that a request for all hosts leaves out, since they are down.
+inline constexpr std::size_t kMaxNamedDownHosts = 50, kMaxDownLabelBytes = 64;
+struct DownHosts {
+  std::uint32_t count = 0;
+  std::vector<HostLabel> named = {};  // the first by name
+};
+
 struct Tally {
   RequestPtr request;
   std::uint32_t wanted = 0, complete = 0, fetching = 0;
@@ -169,6 +185,7 @@ struct Tally {
   std::uint32_t witnesses = 0;  // live hosts that have this version on disk
   Shortage shortage = Shortage::kNone;
   std::string reason = {};
+  std::optional<DownHosts> down_hosts = {};  // only for kById, and not from version 0.8.0
 };
 
 struct Location {
@@ -190,6 +207,8 @@ struct HostRow {
   // That of its Health, less the pinned replicas, whose withdrawal would free nothing.
   std::uint64_t capacity = UINT64_MAX;
   std::uint32_t max_replicas = kLegacyMaxReplicas;
+  // They follow as a message of their own, since this one has the most elements that are allowed.
+  std::optional<RateLimits> limits = {};
 };
 
 struct Overview {
@@ -208,7 +227,7 @@ struct Overview {
 
 // A message's number is its position here, from 1.
 using Message = std::variant<Hello, Report, Synced, Ping, Pong, Order, Submit, Query, Tally,
-                             Location, Overview, Health, HostRow>;
+                             Location, Overview, Health, HostRow, RateLimits>;
 
 // Texts that are too long are truncated.
 Bytes encode(const Message& message);

@@ -752,11 +752,16 @@ void Planner::on_query(Session& session, const Query& query) {
     found.insert(entry.request->id);
     if (const auto content = entry.request->content()) contents.insert(*content);
     plan_if_outdated(entry);
-    session.replies.emplace_back(explain_copies(ledger_, entry, clock_.now));
+    Tally tally = explain_copies(ledger_, entry, clock_.now);
+    if (query.kind == Kind::kById && entry.request->is_for_all())
+      tally.down_hosts = down_hosts_for(*entry.request);
+    session.replies.emplace_back(std::move(tally));
   };
+  const bool filters_owners = query.kind == Kind::kPage && query.extra == Query::Extra::kNone;
   for (; each != entries.end() && found.size() < most; ++each) {
     Entry& entry = each->second;
     if (query.kind == Kind::kPage && entry.request->is_withdrawn()) continue;
+    if (filters_owners && entry.request->owner.find(query.text) == std::string::npos) continue;
     if (query.kind == Kind::kByText && !entry.request->matches(query.text)) continue;
     add(entry);
     if (query.kind != Kind::kPage) continue;
@@ -773,7 +778,10 @@ void Planner::on_query(Session& session, const Query& query) {
   }
   const bool has_more = query.kind == Kind::kPage && each != entries.end();
   if (query.extra == Query::Extra::kHosts && !has_more)
-    for (HostRow& row : hosts()) session.replies.emplace_back(std::move(row));
+    for (const HostRow& row : hosts()) {
+      session.replies.emplace_back(row);
+      if (row.limits) session.replies.emplace_back(*row.limits);
+    }
   const bool retires = query.extra == Query::Extra::kRetire;
   const bool is_refused = retires && !authority_.may_retire(query, clock_.unix_time());
   if (retires && !is_refused) retire(session, query);
@@ -786,6 +794,22 @@ void Planner::on_query(Session& session, const Query& query) {
   end.is_refused = is_refused;
   end.has_more = has_more;
   session.replies.emplace_back(end);
+}
+
+DownHosts Planner::down_hosts_for(const Request& request) const {
+  std::vector<HostLabel> hosts;
+  for (const auto& [number, host] : ledger_.hosts)
+    if (!host.is_up && host.is_eligible_for(request)) hosts.push_back(host.hello.label);
+  for (const auto& [id, gone] : gone_) {
+    const bool is_in_zone = request.zone.empty() || request.zone == gone.row.host.zone;
+    if (gone.row.state == HostRow::State::kDown && gone.row.space > 0 && is_in_zone)
+      hosts.push_back(gone.row.host);
+  }
+
+  std::ranges::sort(hosts, {}, &HostLabel::name);
+  const auto count = static_cast<std::uint32_t>(hosts.size());
+  hosts.resize(std::min(hosts.size(), kMaxNamedDownHosts));
+  return {count, std::move(hosts)};
 }
 
 void Planner::retire(Session& session, const Query& query) {

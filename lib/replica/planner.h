@@ -103,6 +103,7 @@ class Planner {
   void on_query(Session& session, const Query& query);
 
   void check_last_copies(HostNumber stopping);
+  DownHosts down_hosts_for(const Request& request) const;
   void retire(Session& session, const Query& query);
   Pong pong_for(HostNumber number);
 

@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "base/transformed.h"
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
@@ -70,7 +71,8 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
                 .sender = host_name(),
                 .is_by_operator = order.is_by_operator,
                 .is_seed = order.is_seed,
-                .source = order.source};
+                .source = order.source,
+                .series = order.series};
   if (const auto seed = Secret::parse(order.signer)) change.signer = Signer::from_seed(*seed);
   if (const auto seed = Secret::parse(order.own_signer))
     change.own_signer = Signer::from_seed(*seed);
@@ -177,6 +179,12 @@ class ReplicateSession : public agent::Session {
                                          other->id == request_id(*other->content()) && !previous});
     for (const RequestPtr& other : requester_->replaced())
       result.replaced.push_back(other->owner_text());
+    if (const auto& down = outcome->down_hosts) {
+      result.down_host_count = down->count;
+      result.down_hosts = transformed(down->named, [](const HostLabel& host) {
+        return agent::ReplicateResult::DownHost{host.name, host.address, host.zone};
+      });
+    }
     tell_(agent::event_of("done", result));
   }
 
@@ -194,6 +202,17 @@ class ReplicateSession : public agent::Session {
   bool has_ended_ = false;
 };
 
+agent::PruneResult result_of(const PrunePlan& plan) {
+  agent::PruneResult result{plan.exempt};
+  for (const RequestPtr& request : plan.kept) {
+    if (request->expires != 0) continue;
+    ++result.lasting;
+    result.lasting_bytes += request->bytes();
+    result.oldest = request->id.hex();
+  }
+  return result;
+}
+
 class PruneSession : public agent::Session {
  public:
   PruneSession(node::Node& node, std::vector<HostPort> trackers, Change change, std::uint64_t keep,
@@ -210,13 +229,16 @@ class PruneSession : public agent::Session {
  private:
   void on_change() {
     pruner_.advance(links_.size());
-    for (const std::string& name : pruner_.take_withdrawn())
-      tell_(agent::event_of("withdrawn", agent::PrunedVersion{name}));
+    for (const RequestPtr& request : pruner_.take_withdrawn()) {
+      const std::string content = request->content() ? request->content()->hex() : "";
+      tell_(agent::event_of("withdrawn",
+                            agent::PrunedVersion{request->name, content, requested_at(*request)}));
+    }
 
     const auto& outcome = pruner_.outcome();
     if (!outcome || std::exchange(has_ended_, true)) return;
     if (!*outcome) return tell_(outcome->error());
-    tell_(agent::event_of("done", agent::PruneResult{**outcome}));
+    tell_(agent::event_of("done", result_of(**outcome)));
   }
 
   const agent::Tell tell_;

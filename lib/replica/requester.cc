@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/local_time.h"
 #include "base/units.h"
 #include "content/bare_id.h"
 #include "replica/imports.h"
@@ -50,11 +51,17 @@ Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
                        "' is not a link, a URL, an image with a tag, or a name or id that "
                        "`p2p list` or `p2p replicas` shows",
                        looks_like_id(text) ? absl::StrCat(". ", kHowToGetLink) : "");
+
+  std::vector<std::pair<RequestId, RequestPtr>> by_time(matches.begin(), matches.end());
+  std::ranges::stable_sort(by_time, std::greater(),
+                           [](const auto& match) { return requested_at(*match.second); });
   const auto add_id = [](std::string* out, const auto& match) {
-    out->append(match.first.hex().substr(0, kShownIdDigits));
+    absl::StrAppend(out, match.first.hex().substr(0, kShownIdDigits), " (",
+                    local_time_text(requested_at(*match.second)), ")");
   };
-  return usage_error("'", text, "' matches ", matches.size(),
-                     " requests; pass one of these ids: ", absl::StrJoin(matches, ", ", add_id));
+  return usage_error(
+      "'", text, "' matches ", matches.size(),
+      " requests; pass one of these ids, the newest first: ", absl::StrJoin(by_time, ", ", add_id));
 }
 
 bool includes(const Request& newer, const Request& own, std::uint32_t copies) {
@@ -210,7 +217,7 @@ Status Requester::submit_first(const Overview& overview, Time now) {
     if (change_.is_only_source && !is_active && may_lease) leased_at_ = now;
     next.expires = expiry(overview);
   }
-  if (is_active && change_.is_import && expires_earlier(next, *previous_))
+  if (is_active && change_.keeps_later_expiry() && expires_earlier(next, *previous_))
     next.expires = previous_->expires;
   P2P_TRY(check_rights(next));
   // A concurrent command may restore this request after it has failed.
@@ -222,6 +229,7 @@ Status Requester::submit_first(const Overview& overview, Time now) {
   stamp_untagged_digest(next);
   const bool is_exempt = is_active && !stamp_of(*previous_);
   if (change_.is_import && !is_import_tag(next) && !is_exempt) expect_tag(overview);
+  stamp_seed(next);
   first_version_ = next.version;
   submit(std::move(next));
   return {};
@@ -258,6 +266,15 @@ void Requester::stamp_untagged_digest(const Request& next) {
   ++stamped.version;  // any concurrent change outranks it
   set_stamp(stamped, {VersionStamp::Kind::kEnded, next.version});
   overrides_.push_back(sealed(std::move(stamped), digest->base()));
+}
+
+// A request that somebody else has made too, for the same bytes, must outlast this path's --keep.
+void Requester::stamp_seed(const Request& next) {
+  if (change_.series.empty() || next.is_withdrawn()) return;
+  const bool is_active = previous_ && !previous_->is_withdrawn();
+  if (is_active && stamp_of(*previous_).value_or(VersionStamp()).series != change_.series) return;
+
+  stamp_ = {VersionStamp::Kind::kEnded, next.version, change_.series};
 }
 
 // No command runs when a tag expires, so that time is recorded in advance.
@@ -402,9 +419,10 @@ bool Requester::update_lease(const Tally& tally, const Overview& overview, Time 
   Request next = *tally.request;
   ++next.version;
   next.expires = expiry(overview);
-  if (change_.is_import && *tally.request != *submitted_ && expires_earlier(next, *tally.request))
+  if (change_.keeps_later_expiry() && *tally.request != *submitted_ &&
+      expires_earlier(next, *tally.request))
     next.expires = tally.request->expires;
-  if (stamp_) expect_tag(overview);
+  if (stamp_ && change_.is_import) expect_tag(overview);
   submit(std::move(next));
   return true;
 }
@@ -453,7 +471,9 @@ void Requester::follow(const Answer& answer, Time now) {
                                             : " was changed concurrently by another command")));
   }
   progress_ = tally;
-  if (!stamp_of(*tally.request)) stamp_.reset();  // `replicate` has changed it meanwhile
+  // `replicate`, or a seed of another path, may have changed it meanwhile.
+  if (const auto stamp = stamp_of(*tally.request); !stamp || stamp->series != change_.series)
+    stamp_.reset();
   if (update_lease(tally, answer.overview, now)) return;
   // If imports run concurrently, the latest expiry wins.
   if (change_.is_import && !leased_at_ && expires_earlier(*tally.request, *submitted_)) {

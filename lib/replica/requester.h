@@ -36,8 +36,12 @@ struct Change {
   bool is_seed = false;         // its user may not know that others have requested the data too
   std::optional<Signer> signer = std::nullopt;      // used if the cluster has operators
   std::optional<Signer> own_signer = std::nullopt;  // see agent::ReplicateRequest
-  bool is_import = false;   // it comes from `images import`, and so never shortens an expiry
+  bool is_import = false;                           // it comes from `images import`
   std::string source = {};  // if set, the imported tag or digest that gives the items
+  std::string series = {};  // of a seeded path; see seed_series()
+
+  // An import or a seed never shortens an expiry, since another job may have asked for it.
+  bool keeps_later_expiry() const { return is_import || (is_seed && is_by_operator); }
 };
 
 // Makes, changes or withdraws one request, and follows its copies. It does no I/O.
@@ -101,6 +105,7 @@ class Requester : public Client {
   RequestPtr newest_version(const RequestId& id) const;
   Status take_source(Request& request, const Overview& overview) const;
   void stamp_untagged_digest(const Request& next);
+  void stamp_seed(const Request& next);
   void expect_tag(const Overview& overview);
   const Answer* best_answer(Time now) const;
   void decide(Time now);

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "replica/imports.h"
+#include "replica/version_stamp.h"
 
 namespace p2p::replica {
 namespace {
@@ -43,7 +44,8 @@ agent::RequestRow row_of(const Tally& tally) {
           .owner = request.owner_text(),
           .content = request.content() ? request.content()->hex() : "",
           .digest = digest ? "sha256:" + digest->hex() : "",
-          .imported = digest ? request.resolved : 0};
+          .imported = digest ? request.resolved : 0,
+          .requested = requested_at(request)};
 }
 
 agent::RequestRow row_of(const Tally& tally, const Overview& overview) {
@@ -72,6 +74,9 @@ agent::ListedRequest::Holder row_of(const Location& location) {
 
 agent::ListedAgent row_of(const HostRow& row) {
   constexpr std::array kStates = {"up", "draining", "stopping", "down", "retired"};
+  std::optional<agent::ListedAgent::Rates> rates;
+  if (const auto& limits = row.limits)
+    rates = {limits->up, limits->down, limits->peer_up, limits->peer_down};
   return {.name = row.host.name,
           .address = row.host.address,
           .zone = row.host.zone,
@@ -84,7 +89,8 @@ agent::ListedAgent row_of(const HostRow& row) {
           .replicas = row.replicas,
           .free_bytes = row.free_bytes == UINT64_MAX ? std::nullopt : std::optional(row.free_bytes),
           .enforces_operators = row.enforces,
-          .max_replicas = row.max_replicas};
+          .max_replicas = row.max_replicas,
+          .rate_limits = rates};
 }
 
 }  // namespace p2p::replica

@@ -6,7 +6,9 @@ namespace p2p::replica {
 namespace {
 
 constexpr std::size_t kLengthBytes = 2;
-static_assert(kMaxRequestBytes + 2 * kMaxReasonBytes <= UINT16_MAX);
+static_assert(kMaxRequestBytes + kMaxReasonBytes +
+                  (kMaxNamedDownHosts + 1) * (2 * kMaxDownLabelBytes + kMaxZoneBytes + 8) <=
+              UINT16_MAX);
 
 }  // namespace
 

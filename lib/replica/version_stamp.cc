@@ -4,15 +4,20 @@
 #include <charconv>
 
 #include "absl/strings/str_cat.h"
+#include "crypto/digest.h"
 
 namespace p2p::replica {
 namespace {
 
 constexpr char kEndedMark[] = " [until ", kExpectedMark[] = " [expected ";
+// Version 0.8.0 hides all that follows either mark.
+constexpr std::string_view kSeriesMark = " seed ";
+constexpr std::size_t kSeriesHashDigits = 24, kMaxSeriesBytes = 2 * kSeriesHashDigits + 1;
 
 std::string stamp_text(const VersionStamp& stamp, std::uint64_t version) {
   return absl::StrCat(stamp.kind == VersionStamp::Kind::kEnded ? kEndedMark : kExpectedMark,
-                      stamp.unix_ms, " v", version, "]");
+                      stamp.unix_ms, stamp.series.empty() ? "" : std::string(kSeriesMark),
+                      stamp.series.substr(0, kMaxSeriesBytes), " v", version, "]");
 }
 
 }  // namespace
@@ -24,8 +29,14 @@ std::optional<VersionStamp> stamp_of(const Request& request) {
 
   std::uint64_t unix_ms = 0;
   std::from_chars(text.data() + digits, text.data() + text.size(), unix_ms);
+  std::string series;
+  if (const std::size_t mark = text.find(kSeriesMark); mark != std::string::npos) {
+    series = text.substr(mark + kSeriesMark.size());
+    series.resize(std::min(series.find(' '), series.size()));
+  }
+
   for (const auto kind : {VersionStamp::Kind::kExpected, VersionStamp::Kind::kEnded})
-    if (const VersionStamp stamp{kind, unix_ms}; text == stamp_text(stamp, request.version))
+    if (const VersionStamp stamp{kind, unix_ms, series}; text == stamp_text(stamp, request.version))
       return stamp;
   return std::nullopt;
 }
@@ -38,6 +49,27 @@ void set_stamp(Request& request, const VersionStamp& stamp) {
 
 std::string_view without_stamp(std::string_view owner) {
   return owner.substr(0, std::min(owner.find(kEndedMark), owner.find(kExpectedMark)));
+}
+
+std::int64_t requested_at(const Request& request) {
+  const auto stamp = stamp_of(request);
+  return static_cast<std::int64_t>(
+      (stamp && !stamp->series.empty() ? stamp->unix_ms : request.rank()) / 1000);
+}
+
+std::string seed_series(std::uint32_t user, std::vector<std::string> paths, ByteView key) {
+  std::ranges::sort(paths);
+  Hasher place = Hasher::derive("p2p 1 seed place");
+  place.update(bytes_of(std::to_string(user)));
+  for (const std::string& path : paths) place.update(bytes_of('\0' + path));
+
+  const Digest signer = Hasher::derive("p2p 1 seed key").update(key).finish();
+  return place.finish().hex().substr(0, kSeriesHashDigits) + "." +
+         signer.hex().substr(0, kSeriesHashDigits);
+}
+
+std::string_view place_of_series(std::string_view series) {
+  return series.substr(0, series.find('.'));
 }
 
 }  // namespace p2p::replica

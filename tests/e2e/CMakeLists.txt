@@ -64,6 +64,7 @@ set(topics
   transfer/part
   transfer/reach_out
   transfer/repeats
+  transfer/second_run
   transfer/stream
   transfer/swarm
   troubleshooting/exit_code
@@ -170,6 +171,8 @@ add_e2e_classes(replicas/replicas_images Public AirGap Private Logins)
 add_e2e_classes(replicas/retention References Folders Seeds Purges Drain Damage ControlState HostsAndDoctor BesideLastRelease)
 add_e2e_classes(replicas/retention Upgraded724bd89 Upgraded6581126 UpgradedLastRelease)
 add_e2e_classes(replicas/shared_layers SharedLayers)
+add_e2e_classes(replicas/versions Keep Signed BesideLastRelease)
+add_e2e_classes(monitoring/terminal Lookup Hosts BesideLastRelease)
 add_e2e_classes(replicas/withdrawal Refusals Choices Failures)
 add_e2e_classes(transfer/crowd Closed ClosedAgents KilledSeeder FrozenSeeder FewDescriptors Rates SeederOfLastRelease BesideLastRelease)
 add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Options)

@@ -62,7 +62,8 @@ TEST_CASE("an import's stamp is valid only for its version, and only whole") {
   for (int round = 0; round < 500; ++round) {
     Request request{.version = random.next(), .owner = std::string(random.below(500), 'x')};
     const VersionStamp stamp{random.chance(0.5) ? StampKind::kEnded : StampKind::kExpected,
-                             random.next()};
+                             random.next(),
+                             random.chance(0.5) ? "" : seed_series(0, {std::to_string(round)}, {})};
     set_stamp(request, {});
     set_stamp(request, stamp);
     REQUIRE(stamp_of(request) == stamp);
@@ -127,6 +128,79 @@ TEST_CASE("pruning needs every planner, and loses against a concurrent change") 
   CHECK(pruner.take_withdrawn().empty());
 }
 
+std::string nightly_series(const char* key = "key") {
+  return seed_series(1000, {"/srv/build"}, bytes_of(std::string_view(key)));
+}
+
+Request seeded_at(std::uint64_t time, const std::string& series = nightly_series()) {
+  Request request = test::content_request(time, 1);
+  request.owner = "operator";
+  set_stamp(request, {StampKind::kEnded, time, series});
+  return request;
+}
+
+TEST_CASE("a series is that of one user, its paths and one key") {
+  const std::set<std::string> all = {seed_series(1, {"/a", "/b"}, {}),
+                                     seed_series(2, {"/a", "/b"}, {}), seed_series(1, {"/a/b"}, {}),
+                                     seed_series(1, {"/a"}, {}), seed_series(1, {"/a"}, Bytes{1})};
+  CHECK(all.size() == 5);
+  CHECK(all.contains(seed_series(1, {"/b", "/a"}, {})));
+}
+
+TEST_CASE("a seed withdraws only its own earlier versions, and counts those with a copy") {
+  SeedVersions seed{nightly_series(), *seeded_at(6).content(), 6};
+  for (const std::uint64_t time : {1u, 2u, 3u, 4u, 6u, 7u})
+    seed.with_copies.insert(seeded_at(time).id);
+  const auto listing =
+      listing_with({seeded_at(1, nightly_series("other")), seeded_at(2), seeded_at(3), seeded_at(4),
+                    seeded_at(5), seeded_at(6), seeded_at(7)});
+  auto without_oldest = listing;
+  without_oldest.erase(seeded_at(2).id);
+
+  const PrunePlan plan = plan_seed_pruning({listing, without_oldest}, 1, seed, Authority());
+  REQUIRE(plan.surplus.size() == 1);
+  CHECK(*plan.surplus[0] == seeded_at(3));
+  CHECK(plan.exempt == 1);
+}
+
+TEST_CASE("with operators, a stamp counts only on a request that the seed's key has signed") {
+  const Signer own = Signer::from_seed(Secret::random()),
+               other = Signer::from_seed(Secret::random());
+  const auto listing =
+      listing_with({seeded_at(1), sign_request(seeded_at(2), seeded_at(2).id, other),
+                    sign_request(seeded_at(3), seeded_at(3).id, own)});
+  Operators operators = {own.id(), other.id()};
+  std::ranges::sort(operators);
+
+  const SeedVersions seed{nightly_series(), {}, 9, {}, own.id()};
+  const PrunePlan plan = plan_seed_pruning({listing}, 0, seed, Authority(operators));
+  REQUIRE(plan.surplus.size() == 1);
+  CHECK(*plan.surplus[0] == seeded_at(3));
+}
+
+TEST_CASE("a seed whose own request is gone withdraws nothing") {
+  VersionPruner pruner({.request = seeded_at(2), .series = nightly_series()}, 0, Time());
+  pruner.on_connected(1, Time());
+  play_planner(pruner, 1, {seeded_at(1)});
+  pruner.advance(1);
+  CHECK_FALSE(pruner.outcome().value());
+  CHECK_FALSE(pruner.poll(1));
+}
+
+TEST_CASE("a request for all hosts names a limited number of those that are down") {
+  const Request request = test::content_request(1, kAllHosts);
+  Planner planner(Clock(), {test::shared(request)});
+  for (SessionId id = 1; id <= kMaxNamedDownHosts + 1; ++id) {
+    REQUIRE(static_cast<bool>(planner.on_message(id, test::hello(id), Clock())));
+    planner.on_closed(id, Clock());
+  }
+
+  REQUIRE(static_cast<bool>(planner.on_message(0, Query{Query::Kind::kById, request.id}, Clock())));
+  const auto down = std::get<Tally>(**decode(encode(*planner.poll(0)))).down_hosts.value();
+  CHECK(down.count == kMaxNamedDownHosts + 1);
+  CHECK(down.named.size() == kMaxNamedDownHosts);
+}
+
 TEST_CASE("pruning reads all pages of 3,000 builds") {
   std::vector<RequestPtr> saved = {test::shared(tag_for(untagged_at(1)))};
   for (std::uint64_t time = 1; time <= 3000; ++time)
@@ -145,8 +219,8 @@ TEST_CASE("pruning reads all pages of 3,000 builds") {
 
   const auto withdrawn = pruner.take_withdrawn();
   REQUIRE(withdrawn.size() == 2989);
-  CHECK(withdrawn.front() == untagged_at(2).name);
-  CHECK(withdrawn.back() == untagged_at(2990).name);
+  CHECK(withdrawn.front()->name == untagged_at(2).name);
+  CHECK(withdrawn.back()->name == untagged_at(2990).name);
 }
 
 TEST_CASE("a tag's digest is stamped before the tag moves, also with a clock that is behind") {

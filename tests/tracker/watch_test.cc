@@ -46,6 +46,19 @@ struct Fixture {
     }
     return asked;
   }
+  // The figures that a lookup of connection 1 gets, after a trip through the codec.
+  Figures look_up() {
+    owner.on_message(1, *decode(encode(Lookup{kSwarm, 0, true})), now);
+    Figures all;
+    for (const auto& action : drain(owner)) {
+      const Message message = *decode(encode(std::get<SendMessage>(action).message));
+      if (const auto* some = std::get_if<Figures>(&message)) {
+        all.unlisted = some->unlisted;
+        all.peers.insert(all.peers.end(), some->peers.begin(), some->peers.end());
+      }
+    }
+    return all;
+  }
   void report(ConnectionId id, const Report& what) { owner.on_message(id, what, now); }
   const WatchedPeer& peer(std::uint64_t number, const SwarmId& swarm = kSwarm) {
     REQUIRE(owner.watched(swarm) != nullptr);
@@ -161,6 +174,59 @@ TEST_CASE("a report is kept, its best rates too, and lookups know how much the p
   CHECK(f.peer(1).best_down == 900);
   CHECK(f.peer(1).down == 500);
   CHECK(f.owner.table().find(kSwarm, peer_id(1))->have_percent == 75);
+}
+
+TEST_CASE("a lookup that watches gets rates from the second report on, and none that are old") {
+  Fixture f;
+  f.join(1, 1);
+  f.owner.on_message(1, Lookup{kSwarm, 0}, f.now);
+  CHECK(drain(f.owner).size() == 1);
+  CHECK(f.owner.watched(kSwarm) == nullptr);
+  CHECK_FALSE(f.look_up().peers.at(0).is_fresh);
+
+  f.report(1, report_of(kSwarm, 1));
+  CHECK(f.look_up().peers.at(0).percent == 25);
+  CHECK_FALSE(f.look_up().peers.at(0).rates);
+  f.now += kReportInterval;
+  f.report(1, report_of(kSwarm, 2, 1000));
+  f.now += kMaxFigureAge;
+  CHECK(f.look_up().peers.at(0).rates.value().down == 1000);
+
+  f.now += 1ms;
+  const PeerFigures stale = f.look_up().peers.at(0);
+  CHECK((!stale.is_fresh && !stale.rates && stale.percent == 50));
+}
+
+TEST_CASE("in a crowd, a lookup lists the last hosts that fetch") {
+  Fixture f;
+  f.join(1, 3 * kMaxWatchedPeers, kSwarm, true);
+  f.look_up();
+  f.join(1000, 7);
+  f.now += kWatchLook;
+
+  const Figures figures = f.look_up();
+  CHECK(figures.peers.size() == kMaxWatchedPeers);
+  CHECK(figures.unlisted == 2 * kMaxWatchedPeers + 7);
+  CHECK(std::ranges::count(figures.peers, PeerFigures::State::kFetching, &PeerFigures::state) == 7);
+}
+
+TEST_CASE("the largest figures fit into a message, and any damage to them is harmless") {
+  const PeerFigures peer{*Endpoint::parse("[2001:db8::1]:7947"),
+                         UINT32_MAX,
+                         {},
+                         99,
+                         true,
+                         PeerFigures::Rates{kMaxReportedRate, kMaxReportedRate}};
+  const Figures figures{kSwarm, UINT32_MAX, std::vector(kFiguresInMessage, peer)};
+  const Bytes encoded = encode(figures);
+  REQUIRE(std::get<Figures>(*decode(encoded)) == figures);
+
+  Random random(7);
+  for (int round = 0; round < 500; ++round) {
+    Bytes damaged = encoded;
+    damaged[random.below(damaged.size())] = static_cast<std::uint8_t>(random.next());
+    if (const auto read = decode(damaged)) REQUIRE(*decode(encode(*read)) == *read);
+  }
 }
 
 TEST_CASE("a report does not make a peer complete: its announce does") {

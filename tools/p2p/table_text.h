@@ -12,6 +12,11 @@ namespace p2p::cli {
 // the head. Every row has as many cells.
 std::string table_text(std::vector<std::vector<std::string>> rows);
 
+// Where rows share the cell in `name_column`, adds a column with each row's Unix time, which tells
+// such versions apart. `times` has one for each row after the head.
+void add_version_times(std::vector<std::vector<std::string>>& rows, std::size_t name_column,
+                       const std::string& head, const std::vector<std::int64_t>& times);
+
 // "2025-01-31 14:05" in the local time zone.
 std::string date_text(std::int64_t unix_time);
 // "now", or a duration and "ago".

@@ -58,6 +58,7 @@ Json brief_json(const SwarmView& view) {
   const SwarmSummary& summary = view.summary;
   return {{"id", summary.swarm.hex()},
           {"name", valid_utf8(view.name)},
+          {"added", view.added == 0 ? Json() : Json(view.added)},
           {"bytes", view.bytes},
           {"chunks", view.chunks},
           {"peers", summary.peers},
@@ -173,7 +174,9 @@ SwarmView TrackerApi::labelled_view(const SwarmSummary& summary, Time now) {
   if (owner.watched(summary.swarm)) view = view_of(owner, summary.swarm, now).value_or(view);
 
   Label& label = labels_[summary.swarm];
-  if (view.chunks > 0) label = {view.name, view.bytes, view.chunks, label.asked};
+  if (view.chunks > 0) label = {view.name, view.bytes, view.chunks, label.asked, label.added};
+  if (view.added != 0 && (label.added == 0 || view.added < label.added)) label.added = view.added;
+  view.added = label.added;
   std::tie(view.name, view.bytes, view.chunks) = std::tie(label.name, label.bytes, label.chunks);
   return view;
 }

@@ -76,6 +76,7 @@ class TrackerApi {
     std::uint64_t bytes = 0;
     std::uint32_t chunks = 0;
     Time asked = Time::min();
+    std::uint32_t added = 0;
   };
 
   std::vector<tracker::SwarmSummary> choose() const;

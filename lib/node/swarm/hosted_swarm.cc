@@ -160,6 +160,7 @@ tracker::Report HostedSwarm::report(bool with_name) {
   const std::string& name =
       session_.core().is_blob() ? session_.config().shown_name : content->manifest->name;
   if (with_name && name.size() <= tracker::kMaxReportNameBytes) report.name = name;
+  if (with_name) report.added = session_.config().added;
   return report;
 }
 

@@ -28,6 +28,7 @@ struct SessionConfig : peer::SessionConfig {
   // How others reach this host, for those who are announced to; empty: as it knows itself.
   std::vector<Endpoint> advertised = {};
   std::string shown_name = {};  // of a blob, to those who may know names
+  std::uint32_t added = 0;      // see tracker::Report
 };
 
 struct PeerSample {

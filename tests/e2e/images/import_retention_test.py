@@ -130,7 +130,7 @@ class Keep(Builds):
         job = self.ci("images", "import", APP, "--as", APP, "--json", *self.signed, "--keep", 0, "--tracker", reserved_address())
         self.assert_refused(job, (UNREACHABLE, "is imported, but --keep has stopped"))
         done, error = job.json_lines()[-2:]
-        self.assertIn("cannot list all tags", done["keep_problem"])
+        self.assertIn("cannot list all versions", done["keep_problem"])
         self.assertEqual(error["event"], "error")
         self.assertEqual(self.digests(), builds)
 

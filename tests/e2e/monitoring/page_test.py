@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import signal
+import time
 import unittest
 import urllib.request
 
@@ -12,7 +13,7 @@ from tests.e2e.support import browser
 from tests.kit.harness import OK, EndToEnd, Proxy
 from tests.kit.ports import free_port
 from tests.kit.saved_images import docker_files, layer, tar
-from tests.kit.waiting import DEADLINE
+from tests.kit.waiting import DEADLINE, wait_until
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")
@@ -245,6 +246,31 @@ class PageTest(EndToEnd):
                              (digests[0][7:19], [f"{app}@{digests[0]}"])):
             self.browser.run("filter.value = arguments[0]; filter.dispatchEvent(new Event('input'))", text)
             self.assertEqual([row[0].split()[0] for row in self.browser.run(CELLS, "swarms")], titles)
+        self.assert_no_trouble()
+
+    def test_transfers_come_first_and_earlier_versions_are_folded(self):
+        def rows():
+            return [row[0] for row in self.browser.run(CELLS, "swarms")]
+
+        flags = ("--tracker", self.tracker_with_page("--cluster-key", self.key), "--cluster-key", self.key)
+        agent = self.start("agent", "--store", "store", "--socket", "a", "--listen", "127.0.0.1:0", *flags, "--min-free=0")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        links = []
+        for night in range(3):
+            links.append(self.run_p2p("seed", self.random_file(f"{night}/build", 8 << 20), "--agent", "a").first_line())
+            seeded = int(time.time())
+            wait_until(lambda: int(time.time()) > seeded, "the next version has another time")
+        self.fetch(links[0], self.folder / "copy", "--cluster-key", self.key, "--down-limit", "20kB/s")
+
+        self.open()
+        self.browser.wait_until("return document.body.innerText.includes('1 earlier version.')")
+        self.shot("versions-desktop")
+        self.assertRegex(self.browser.text(), r"(?s)Contents.*1 fetching.*Hosts")
+        running, newest = rows()
+        self.browser.run("document.querySelector('#versions button').click()")
+        self.assertEqual(rows()[:2], [running, newest])
+        self.assertTrue(running < rows()[2] < newest, rows())
+        self.assertRegex(newest, r"8.00 MiB, \d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
         self.assert_no_trouble()
 
     def open_canned(self, agents, short=(), endpoints=()):

@@ -1,19 +1,28 @@
 // p2p lookup, members and reachability: the queries of agent/queries.h.
+#include <sys/ioctl.h>
+#include <unistd.h>
+
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "base/exit_code.h"
+#include "base/local_time.h"
 #include "base/units.h"
 #include "client/query_client.h"
+#include "engine/report.h"
 #include "net/log.h"
 #include "os/key_file.h"
+#include "tools/p2p/diagnostics/lookup_view.h"
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
+#include "tools/p2p/parser/variables.h"
+#include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
+#include "tracker/announcer.h"
 
 namespace p2p::cli {
 namespace {
@@ -85,9 +94,18 @@ void add_cluster_options(CommandSpec& command, QueryOptions& options) {
   add_query_options(command, options);
 }
 
-// Completes the request from the options, and runs it in the agent or in this process. Prints the
-// warnings, and with --json the rows.
-Result<agent::QueryResult> query(const QueryOptions& options, agent::ClusterQuery request) {
+// A query with all that the options add, which runs in the agent or in this process.
+struct PreparedQuery {
+  QueryOptions options;
+  std::optional<client::Client> agent;
+  agent::ClusterQuery request;
+
+  Result<agent::QueryResult> run() const {
+    return agent ? query_through(*agent, options, request) : query_directly(options, request);
+  }
+};
+
+Result<PreparedQuery> prepare_query(const QueryOptions& options, agent::ClusterQuery request) {
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
   const bool is_lookup = request.kind == QueryKind::kLookup;
   P2P_ASSIGN(request.link, link_of_query(options, is_lookup, agent));
@@ -97,8 +115,13 @@ Result<agent::QueryResult> query(const QueryOptions& options, agent::ClusterQuer
   if (!agent && !is_lookup) use_joined_cluster(own, request.join);
   P2P_ASSIGN(request.trackers, parse_trackers(is_lookup ? own.trackers : options.trackers));
   request.timeout_seconds = options.timeout_seconds;
-  P2P_ASSIGN(auto result,
-             agent ? query_through(*agent, options, request) : query_directly(own, request));
+  return PreparedQuery{own, agent, std::move(request)};
+}
+
+// Prints the warnings, and with --json the rows.
+Result<agent::QueryResult> query(const QueryOptions& options, const agent::ClusterQuery& request) {
+  P2P_ASSIGN(const PreparedQuery prepared, prepare_query(options, request));
+  P2P_ASSIGN(auto result, prepared.run());
   for (const std::string& warning : result.warnings) net::log_warn(warning);
   if (options.json)
     for (nlohmann::json row : result.rows) {
@@ -108,41 +131,158 @@ Result<agent::QueryResult> query(const QueryOptions& options, agent::ClusterQuer
   return result;
 }
 
-// Shortens a member's id for a table. Returns other text unchanged.
-std::string short_member_id(const std::string& text) {
-  // Addresses have a port. The length is that of PeerId::short_hex().
-  return text.find(':') == text.npos ? text.substr(0, 8) : text;
+Status pause_until(Time time) {
+  P2P_TRY(net::SteppedLoop().run_until(time, [] { return false; }));
+  return {};
 }
 
-std::string share_of_peer(const agent::LookupRow& peer) {
-  if (peer.complete) return "complete";
-  return peer.have_percent ? absl::StrCat(*peer.have_percent, " %") : "partial";
-}
+// The lookups of one command. The first makes the peers report, and their rates follow with the
+// second report.
+class SwarmWatch {
+ public:
+  explicit SwarmWatch(PreparedQuery query) : query_(std::move(query)) {}
 
-// A tracker's page shows the swarm by its id.
-void print_owners_and_peers(const agent::QueryResult& result) {
-  std::vector<std::vector<std::string>> owners = {{"OWNER", "ADDRESS", "STATUS", "RESPONSE"}};
-  std::vector<std::vector<std::string>> peers = {{"PEER", "HAS", "REPORTED BY"}};
-  for (const auto& row : result.rows.get<std::vector<agent::LookupRow>>()) {
-    if (row.peer.empty())
-      owners.push_back({short_member_id(row.owner), row.address, row.status, row.said});
-    else
-      peers.push_back({row.peer, share_of_peer(row), absl::StrJoin(row.told_by, ", ")});
+  Result<LookupView> first_view() {
+    P2P_ASSIGN(LookupView view, look());
+    const Time asked = net::Loop::now();
+    if (!view.peers.empty()) P2P_TRY(read_names());
+    if (view.is_fetching() && net::Loop::now() - asked > tracker::kMinReportGap)
+      P2P_SET(view, look());
+
+    for (Time next = asked + kRatesTime; view.awaits_rates() && next <= asked + 2 * kRatesTime;
+         next += kRatesTime / 2) {
+      P2P_TRY(pause_until(next));
+      P2P_SET(view, look());
+    }
+    return LookupView(last_, names_);
   }
-  print(table_text(owners));
-  print("\nswarm " + result.swarm + "\n");
-  if (peers.size() > 1) print("\n" + table_text(peers));
+
+  Result<LookupView> next_view() {
+    P2P_TRY(pause_until(looked_ + tracker::kReportInterval));
+    if (net::Loop::now() >= names_read_ + kMaxNamesAge) P2P_TRY(read_names());
+    return look();
+  }
+
+  // Fails unless an owner has responded to the last lookup.
+  Status check_response() const {
+    if (last_.responded) return {};
+    return unreachable_error(last_.rows.empty()
+                                 ? "no member of the cluster accepts announces; start `p2p node` "
+                                   "or an agent with --gossip"
+                                 : "no tracker, member or seeder responded to the lookup; its "
+                                   "output has the reason for each");
+  }
+
+ private:
+  static constexpr Duration kRatesTime = tracker::kReportInterval + std::chrono::milliseconds(200);
+  static constexpr Duration kMaxNamesAge = std::chrono::seconds(30);
+
+  Result<LookupView> look() {
+    looked_ = net::Loop::now();
+    P2P_SET(last_, query_.run());
+    for (const std::string& warning : last_.warnings)
+      if (warned_.insert(warning).second) net::log_warn(warning);
+    return LookupView(last_, names_);
+  }
+
+  // Only a cluster with a key lists its hosts. Without the list, the peers keep their addresses.
+  Status read_names() {
+    QueryOptions options = query_.options;
+    const Link& link = query_.request.link;
+    if (!query_.agent) {
+      for (const HostPort& each : link.trackers) options.trackers.push_back(each.to_string());
+      for (const HostPort& each : link.members) options.gossip.join.push_back(each.to_string());
+    }
+
+    const auto listing = read_hosts({.timeout = tracker::kReportInterval}, options, query_.agent);
+    names_read_ = net::Loop::now();
+    if (!listing && listing.error().code == ErrorCode::kInterrupted) return listing.error();
+    if (listing)
+      names_ = HostNames(listing->hosts);
+    else
+      net::log_debug("the peers have no host names: ", listing.error().message);
+    return {};
+  }
+
+  const PreparedQuery query_;
+  agent::QueryResult last_;
+  HostNames names_;
+  Time looked_, names_read_;
+  std::set<std::string> warned_;
+};
+
+struct LookupOptions : QueryOptions {
+  bool watches = false;
+};
+
+void print_lookup_json(const LookupView& view, std::optional<std::size_t> round) {
+  for (const auto* rows : {&view.owners, &view.peers})
+    for (nlohmann::json row : *rows) {
+      if (round) row["round"] = *round;
+      print_json(row);
+    }
+}
+
+// On a terminal, each table replaces the last one, and has only the rows that fit.
+Status print_round(const LookupView& view, std::size_t round, bool as_json) {
+  constexpr int kOtherLines = 4;
+  winsize size{};
+  const bool is_terminal = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 &&
+                           size.ws_row > kOtherLines && variable("TERM") != "dumb";
+  if (as_json) {
+    print_lookup_json(view, round);
+    return flush_answer();
+  }
+
+  if (is_terminal) P2P_TRY(write_to_stdout("\x1b[H\x1b[J"));
+  print(round > 1 && !is_terminal ? "\n" : "", local_time_text(engine::wall_clock_seconds()), "  ",
+        std::ranges::count_if(view.peers, &agent::LookupRow::is_fetching), " fetching, ",
+        std::ranges::count(view.peers, true, &agent::LookupRow::complete), " complete\n",
+        view.peers_text(is_terminal ? static_cast<std::size_t>(size.ws_row - kOtherLines)
+                                    : SIZE_MAX));
+  return flush_answer();
+}
+
+// Ends once no peer fetches. After an outage, the peers first get the time to announce again.
+Status follow_transfer(SwarmWatch& watch, LookupView view, bool as_json) {
+  constexpr Duration kReturnTime = tracker::kLastRetry + tracker::kReportInterval;
+  Time responded = net::Loop::now(), trusted_from = Time::min();
+  for (std::size_t round = 1;;) {
+    const Time now = net::Loop::now();
+    if (const Status response = watch.check_response(); response) {
+      responded = now;
+      P2P_TRY(print_round(view, round++, as_json));
+      if (!view.is_fetching() && now >= trusted_from) return {};
+    } else if (now - responded > kReturnTime) {
+      return unreachable_error("no tracker, member or seeder responds any more");
+    } else if (std::exchange(trusted_from, now + kReturnTime) < now) {
+      net::log_warn("no tracker, member or seeder has responded; trying again");
+    }
+    P2P_SET(view, watch.next_view());
+  }
 }
 
 // p2p lookup: who owns a content's list of peers, and what the owners say who has it.
-Result<int> lookup(const QueryOptions& options) {
-  P2P_ASSIGN(const auto result, query(options, {QueryKind::kLookup}));
-  if (!options.json) print_owners_and_peers(result);
-  if (result.responded) return kOk;
-  return unreachable_error(result.rows.empty() ? "no member of the cluster accepts announces; "
-                                                 "start `p2p node` or an agent with --gossip"
-                                               : "no tracker, member or seeder responded to the "
-                                                 "lookup; its output has the reason for each");
+Result<int> lookup(const LookupOptions& options) {
+  P2P_ASSIGN(PreparedQuery prepared,
+             prepare_query(options, {.kind = QueryKind::kLookup, .watches = true}));
+  SwarmWatch watch(std::move(prepared));
+  P2P_ASSIGN(const LookupView view, watch.first_view());
+  if (view.is_fetching() && !view.unlisted)
+    net::log_warn(
+        "the figures may be minutes old, since the tracker or this host's agent runs an "
+        "older version");
+
+  if (options.watches && watch.check_response()) {
+    P2P_TRY(follow_transfer(watch, view, options.json));
+    return kOk;
+  }
+  if (options.json)
+    print_lookup_json(view, std::nullopt);
+  else
+    print(view.owners_text(), view.peers.empty() ? "" : "\n", view.peers_text());
+  P2P_TRY(watch.check_response());
+  return kOk;
 }
 
 struct MembersOptions : QueryOptions {
@@ -185,12 +325,14 @@ Result<int> reachability(const QueryOptions& options) {
 
 void add_lookup(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
-      app, run, "lookup", lookup, "Show which peers have a content, and how much of it");
+      app, run, "lookup", lookup, "Show which hosts have a content, and how fast they fetch it");
   add_option(*command, "LINK", options->link,
              "The link of a content or a name, a name or id from `p2p list`, or - to read a "
              "link from stdin")
       ->required()
       ->envname("P2P_LINK");
+  add_option(*command, "--watch", options->watches,
+             "Show the peers again every 2 s, until none is fetching");
   add_query_options(*command, *options);
   add_list_option(*command, "--tracker HOST[:PORT]", options->trackers,
                   "A tracker to query besides those in the link")
@@ -199,11 +341,13 @@ void add_lookup(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n"
       "  p2p lookup 'p2p://...#...'\n"
+      "  p2p lookup build --watch\n"
       "  p2p lookup 'p2p://...#...' --join first.example:7946\n\n"
       "The owners of a content are the trackers, or the three gossip members, that keep its peer "
       "list. They are listed in the order of preference, and two of them are queried; the link's "
-      "seeders are the fallback. Each returns up to 50 random peers, with their progress at their "
-      "last announce, which may be minutes old.\n\n"
+      "seeders are the fallback. Each returns up to 200 peers, those that fetch first. The host "
+      "that will finish last is at the top. A figure is at most 5 s old, or else marked as "
+      "stale.\n\n"
       "Exit codes: 0: an owner responded, even with no peers; 4: none did.");
 }
 

@@ -165,34 +165,18 @@ Status prune_imports(const ImportOptions& options, const std::optional<client::C
                      const images::ImageName& name, nlohmann::json& done) {
   const replica::ReplicateOrder order{.name = name.registry + "/" + name.repository,
                                       .keep = options.keep};
-  done["withdrawn"] = nlohmann::json::array();
-  const auto pruned = run_order(order, options, agent, [&](const nlohmann::json& event) {
-    const std::string digest = event.get<agent::PrunedVersion>().name;
-    net::log_info("withdrew ", digest);
-    done["withdrawn"].push_back(digest);
-  });
+  const auto run = [&](const OnReplicaEvent& on_event) {
+    return run_order(order, options, agent, on_event);
+  };
+  P2P_ASSIGN(const agent::PruneResult pruned,
+             prune_versions(run, name.to_string() + " is imported", "digest", done));
 
-  if (!pruned) {
-    done["keep_problem"] = pruned.error().message;
-    return pruned.error().reworded(name.to_string(), " is imported, but --keep has stopped after ",
-                                   "withdrawing ", counted(done["withdrawn"].size(), "digest"),
-                                   ": ", pruned.error().message,
-                                   ". Run the same command again to withdraw the rest");
-  }
-  if (const std::uint64_t exempt = pruned->get<agent::PruneResult>().exempt; exempt > 0) {
-    net::log_info("--keep spares ", counted(exempt, "digest"),
+  if (pruned.exempt > 0) {
+    net::log_info("--keep spares ", counted(pruned.exempt, "digest"),
                   " that `replicate` has changed or p2p 0.6 has imported; `p2p replicate "
                   "NAME@DIGEST --copies 0` withdraws one");
   }
   return {};
-}
-
-// --for and --keep end an image's only copies, so a configuration file must not set them.
-bool is_on_command_line(const std::string& flag) {
-  const std::string origin = origin_of(flag);
-  if (!origin.empty() && origin != flag)
-    net::log_warn("ignoring ", origin, ": ", flag, " counts only on the command line");
-  return origin == flag;
 }
 
 Result<int> import_image(const ImportOptions& given) {

@@ -44,6 +44,8 @@ class OtherHosts {
     P2P_ASSIGN(const auto status,
                client::decode_response<agent::StatusDetails>(agent.full_status()));
     hosts.own_ = status.addresses;
+    if (!check_can_replicate({}, agent)) return hosts;  // no planner lists the agents
+
     P2P_ASSIGN(agent::ClusterListing listing, read_hosts({}, {}, agent));
     hosts.agents_ = std::move(listing.hosts);
     return hosts;
@@ -84,16 +86,16 @@ Result<std::vector<agent::LookupRow>> look_up_copies(const client::Client& agent
   return found.rows.get<std::vector<agent::LookupRow>>();
 }
 
-Result<bool> has_other_copy(const client::Client& agent, const engine::ListedContent& content,
-                            const OtherHosts& hosts) {
-  Link link{id_of_hex<ContentId>(content.id).value_or(ContentId())};
-  if (content.access == "link") P2P_SET(link, client::link_of(agent, content.id));
+// `hosts` is read at its first use.
+Result<bool> has_other_copy(const client::Client& agent, const Link& link,
+                            std::optional<OtherHosts>& hosts) {
   P2P_ASSIGN(const auto rows, look_up_copies(agent, link));
 
   Link seeders{.content = link.content, .secret = link.secret};
   for (const agent::LookupRow& row : rows) {
     if (!row.complete) continue;
-    const OtherHosts::Fate fate = hosts.fate_of(row.peer);
+    if (!hosts) P2P_SET(hosts, OtherHosts::read(agent));
+    const OtherHosts::Fate fate = hosts->fate_of(row.peer);
     if (fate == OtherHosts::Fate::kStays) return true;
     if (const auto address = HostPort::parse(row.peer); address && fate != OtherHosts::Fate::kGoes)
       add_addresses(seeders.seeders, {*address});
@@ -118,8 +120,9 @@ Result<std::vector<std::string>> only_copies(const client::Client& agent,
     const bool has_data = content.bytes_verified > 0 || content.state == "complete";
     if (replicas.contains(content.id) || !has_data || !must_outlive_host(content, models)) continue;
 
-    if (!hosts) P2P_SET(hosts, OtherHosts::read(agent));
-    P2P_ASSIGN(const bool has_copy, has_other_copy(agent, content, *hosts));
+    Link link{id_of_hex<ContentId>(content.id).value_or(ContentId())};
+    if (content.access == "link") P2P_SET(link, client::link_of(agent, content.id));
+    P2P_ASSIGN(const bool has_copy, has_other_copy(agent, link, hosts));
     if (!has_copy)
       titles.push_back(
           absl::StrCat(content.name, " (", content.id.substr(0, kRequestIdDigits), ")"));
@@ -128,6 +131,11 @@ Result<std::vector<std::string>> only_copies(const client::Client& agent,
 }
 
 }  // namespace
+
+Result<bool> has_other_copy(const client::Client& agent, const Link& link) {
+  std::optional<OtherHosts> hosts;
+  return has_other_copy(agent, link, hosts);
+}
 
 Status check_pins_have_copies(const client::Client& agent, std::set<std::string>& replicas) {
   auto titles = only_copies(agent, replicas);

@@ -13,4 +13,7 @@ namespace p2p::cli {
 // that are replicas now: a drain hands them over with better evidence. Blocks.
 Status check_pins_have_copies(const client::Client& agent, std::set<std::string>& replicas);
 
+// Whether another running host has all of the content. Blocks.
+Result<bool> has_other_copy(const client::Client& agent, const Link& link);
+
 }  // namespace p2p::cli

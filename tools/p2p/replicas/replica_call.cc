@@ -5,8 +5,10 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "agent/socket_path.h"
 #include "base/counted.h"
+#include "base/local_time.h"
 #include "base/units.h"
 #include "images/name.h"
 #include "net/log.h"
@@ -17,11 +19,13 @@
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
+#include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
 namespace {
 
 constexpr Duration kCopiesLogInterval = std::chrono::seconds(5);
+constexpr std::size_t kShownDownHosts = 10;
 
 std::string check_copies(std::string& text) {
   std::uint32_t count = 0;
@@ -74,6 +78,18 @@ void log_withdrawal(const agent::ReplicateResult& result) {
   if (const auto by_digest = images::digest_name_of_tag(result.name, result.digest))
     net::log_info("the digest keeps its own replicas, since pods may use it; `p2p replicate ",
                   *by_digest, " --copies 0", is_purged ? " --purge" : "", "` ends those");
+}
+
+void warn_of_down_hosts(const agent::ReplicateResult& result) {
+  const std::uint32_t count = result.down_host_count.value_or(0);
+  if (count == 0 || !result.down_hosts) return;
+
+  std::vector<std::string> names;
+  for (const auto& host : *result.down_hosts)
+    if (names.size() < kShownDownHosts) names.push_back(host.name);
+  if (count > names.size()) names.push_back(absl::StrCat("and ", count - names.size(), " more"));
+  net::log_warn(result.name, ": ", counted(count, "more host is", "more hosts are"),
+                " down: ", absl::StrJoin(names, ", "), ". A host gets its copy when it returns");
 }
 
 }  // namespace
@@ -186,6 +202,34 @@ Result<replica::SpaceListing> list_space(const NetworkOptions& options,
       options, agent, members);
 }
 
+Result<agent::PruneResult> prune_versions(
+    const std::function<Result<nlohmann::json>(const OnReplicaEvent&)>& run,
+    const std::string& achieved, const char* noun, nlohmann::json& done) {
+  nlohmann::json& withdrawn = done["withdrawn"] = nlohmann::json::array();
+  const auto pruned = run([&](const nlohmann::json& event) {
+    const auto version = event.get<agent::PrunedVersion>();
+    withdrawn.push_back(version.content.empty() ? version.name : version.content);
+    if (version.content.empty()) return net::log_info("withdrew ", version.name);
+    net::log_info("withdrew ", version.name, " of ", local_time_text(version.requested), " (",
+                  version.content.substr(0, kRequestIdDigits),
+                  "); its link works only while some host still has a copy");
+  });
+  if (pruned) return client::decode_response<agent::PruneResult>(pruned);
+
+  const Error& why = pruned.error();
+  done["keep_problem"] = why.message;
+  return why.reworded(achieved, ", but --keep has stopped after withdrawing ",
+                      counted(withdrawn.size(), noun), ": ", why.message,
+                      ". Run the same command again to withdraw the rest");
+}
+
+bool is_on_command_line(const std::string& flag) {
+  const std::string origin = origin_of(flag);
+  if (!origin.empty() && origin != flag)
+    net::log_warn("ignoring ", origin, ": ", flag, " counts only on the command line");
+  return origin == flag;
+}
+
 void CopiesProgress::on_progress(const nlohmann::json& event) {
   if (agent::name_of_event(event) == "waiting")
     return net::log_info(event.at("message").get<std::string>());
@@ -203,12 +247,14 @@ void CopiesProgress::on_done(const nlohmann::json& event) {
   if (json_) return print_json_event(event);
   const auto result = event.get<agent::ReplicateResult>();
   if (result.state == "withdrawn") return log_withdrawal(result);
-  if (result.complete < result.wanted)
-    return net::log_info(copies_text(result) +
-                         " so far; replication continues, see `p2p replicas`");
-  net::log_info(copies_text(result));
+
+  const bool is_complete = result.complete >= result.wanted;
+  net::log_info(copies_text(result),
+                is_complete ? "" : " so far; replication continues, see `p2p replicas`");
   // The count alone would hide the agents that `all` leaves out.
-  if (result.all && !result.reason.empty()) net::log_warn(result.name, ": ", result.reason);
+  if (is_complete && result.all && !result.reason.empty())
+    net::log_warn(result.name, ": ", result.reason);
+  warn_of_down_hosts(result);
 }
 
 }  // namespace p2p::cli

@@ -73,6 +73,16 @@ class CopiesProgress {
   Time next_log_ = net::Loop::now() + std::chrono::seconds(2);
 };
 
+// Runs an order with `keep`, logs each withdrawal, and adds the results to the command's event
+// `done`, also if it fails. For its error, `achieved` says what has succeeded before.
+Result<agent::PruneResult> prune_versions(
+    const std::function<Result<nlohmann::json>(const OnReplicaEvent&)>& run,
+    const std::string& achieved, const char* noun, nlohmann::json& done);
+
+// For a flag that ends the only copies of some data, and so must not come from a configuration
+// file. Warns if it does.
+bool is_on_command_line(const std::string& flag);
+
 // Turns the value of a --for into seconds. Returns the error, if any.
 std::string check_lifetime(std::string& text);
 

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/transformed.h"
 #include "base/units.h"
 #include "images/name.h"
 #include "net/log.h"
@@ -48,10 +49,11 @@ std::string holders_text(const std::vector<ListedRequest::Holder>& hosts) {
   return texts.empty() ? "-" : absl::StrJoin(texts, ", ");
 }
 
-// The versions of an imported image are in the order of their import.
+// The versions of a name are in the order of their import or request.
 auto listing_order(const ListedRequest& row) {
   const std::string_view name = row.name;
-  return std::pair(row.digest.empty() ? name : name.substr(0, name.find('@')), row.imported);
+  return row.digest.empty() ? std::pair(name, row.requested)
+                            : std::pair(name.substr(0, name.find('@')), row.imported);
 }
 
 // Shows which tags point to each imported digest now, and its age.
@@ -88,6 +90,7 @@ void print_requests(const std::vector<ListedRequest>& requests,
   std::vector<std::vector<std::string>> rows = {
       {"ID", "NAME", "SIZE", "COPIES", "STATE", "EXPIRES", "OWNER", "HOSTS"}};
   for (const ListedRequest& row : requests) rows.push_back(request_row(row, cluster.time));
+  add_version_times(rows, 1, "REQUESTED", transformed(requests, &ListedRequest::requested));
   print(table_text(rows));
   for (const ListedRequest& row : requests)
     if (!row.reason.empty())

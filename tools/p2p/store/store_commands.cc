@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "agent/replica_responses.h"
 #include "base/exit_code.h"
+#include "base/transformed.h"
 #include "base/units.h"
 #include "client/store_client.h"
 #include "content/pasted_link.h"
@@ -64,7 +65,15 @@ std::string kept_text(const engine::ListedContent& content) {
   return absl::StrJoin(reasons, "; ");
 }
 
-void print_contents(const Contents& contents) {
+void print_contents(Contents contents) {
+  // The agent lists the versions of a name together, but by their ids.
+  for (auto first = contents.begin(); first != contents.end();) {
+    const auto end = std::find_if(first, contents.end(),
+                                  [&](const auto& each) { return each.name != first->name; });
+    std::ranges::stable_sort(first, end, {}, &engine::ListedContent::added);
+    first = end;
+  }
+
   std::vector<std::vector<std::string>> rows = {
       {"ID", "NAME", "SIZE", "STATE", "KEPT", "USED", "PEERS"}};
   for (const engine::ListedContent& content : contents) {
@@ -74,6 +83,7 @@ void print_contents(const Contents& contents) {
                     format_bytes(content.bytes), shown_state(content), kept,
                     ago_text(content.idle_seconds), absl::StrCat(content.peers)});
   }
+  add_version_times(rows, 1, "ADDED", transformed(contents, &engine::ListedContent::added));
   print(table_text(rows));
   for (const engine::ListedContent& content : contents)
     if (!content.problem.empty())

@@ -35,6 +35,7 @@
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/private_archive.h"
 #include "tools/p2p/transfer/seed_progress.h"
+#include "tools/p2p/transfer/seed_versions.h"
 
 namespace p2p::cli {
 namespace {
@@ -358,10 +359,16 @@ Result<Seeding> seed_another_way(const SeedOptions& options, const client::Clien
   return seed_in_own_process(options);
 }
 
-Result<int> run_seed(const SeedOptions& given) {
+struct SeedFlags : SeedOptions {
+  std::uint64_t keep_flag = 0;
+};
+
+Result<int> run_seed(const SeedFlags& given) {
   if (!given.wants_copies())
     for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
   SeedOptions options = given;
+  if (is_on_command_line("--keep")) options.keep = given.keep_flag;
+  P2P_TRY(check_can_keep(options));
   P2P_TRY(prepare_seed(options));
   P2P_ASSIGN(const Seeding seeding, start_seeding(options));
   client::SeedRun& run = *seeding.run;
@@ -376,11 +383,11 @@ Result<int> run_seed(const SeedOptions& given) {
     P2P_TRY(flush_answer());
   }
 
+  if (seeding.earlier) P2P_TRY(seeding.earlier->warn_of_ended(link.content));
   if (options.wants_copies()) {
-    P2P_ASSIGN(const auto order, order_for_copies(seeding));
-    const CopiesOutcome outcome = request_copies(seeding, order);
+    const Status replicated = replicate_version(seeding);
     run.stop();
-    P2P_TRY(outcome.done);
+    P2P_TRY(replicated);
   }
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
   if (options.wants_copies()) return kOk;
@@ -435,12 +442,16 @@ Result<Seeding> start_seeding(SeedOptions options) {
   P2P_ASSIGN(const auto agent, agent_for_seed(options));
   if (!agent) return seed_in_own_process(options);
   if (options.wants_copies()) P2P_TRY(check_can_replicate(options, agent));
+  P2P_TRY(check_agent_can_keep(options, *agent));
   P2P_ASSIGN(const net::BandwidthLimits limits, parse_limits(options.limits));
 
+  const auto earlier =
+      options.is_release ? nullptr : std::make_shared<const EarlierLinks>(options, *agent);
   auto seeding = seed_in_place(options, agent);
   if (!seeding) seeding = seed_another_way(options, *agent, Error(seeding.error()));
   if (seeding && seeding->run->agent() && passes_limits_to_agent(options))
     P2P_TRY(seeding->run->limit_agent(limits));
+  if (seeding) seeding->earlier = earlier;
   return seeding;
 }
 
@@ -456,9 +467,9 @@ Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
   return order;
 }
 
-CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrder& order) {
+CopiesOutcome await_copies(const Seeding& seeding, const replica::ReplicateOrder& order,
+                           CopiesProgress& progress) {
   CopiesOutcome outcome;
-  CopiesProgress progress(seeding.options.json);
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return replica::start_order(callee, order, std::move(handlers));
   };
@@ -466,6 +477,12 @@ CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrd
     outcome.bytes = event.value("bytes", outcome.bytes);
     progress.on_progress(event);
   });
+  return outcome;
+}
+
+CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrder& order) {
+  CopiesProgress progress(seeding.options.json);
+  CopiesOutcome outcome = await_copies(seeding, order, progress);
   if (outcome.done) progress.on_done(*outcome.done);
   return outcome;
 }
@@ -531,6 +548,12 @@ void add_seed(CommandSpec& app, Run& run) {
                     "Replicate to this many agents, or all, and exit once the replicas are on disk")
       ->group(FlagGroup::kReplicas);
   add_copies_time_options(*command, options->copies);
+  add_option(
+      *command, "--keep N", options->keep_flag,
+      "With --copies: afterwards, withdraw your earlier versions of PATH beyond the newest N")
+      ->range(0, UINT32_MAX)
+      ->group(FlagGroup::kReplicas)
+      ->frequent();
   add_operator_key_option(*command, *options);
   add_seeding_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp);

@@ -15,16 +15,21 @@ struct SeedOptions : NetworkOptions {
   TreeOptions tree;                // set by prepare_seed()
   std::vector<std::string> older;  // of --from
   bool rehash = false, json = false;
-  std::shared_ptr<PipedFile> piped;  // set by start_seeding() if the path is stdin
-  CopiesOptions copies;              // if given, seeding ends once agents have them on disk
-  bool is_release = false;           // the caller pins the content, which must outlast this process
+  std::shared_ptr<PipedFile> piped;   // set by start_seeding() if the path is stdin
+  CopiesOptions copies;               // if given, seeding ends once agents have them on disk
+  std::optional<std::uint64_t> keep;  // so many earlier versions; only for `p2p seed`
+  bool is_release = false;  // the caller pins the content, which must outlast this process
 
   bool wants_copies() const { return !paths.empty() && !copies.copies.empty(); }
 };
 
+class EarlierLinks;
+
 struct Seeding {
   SeedOptions options;  // with the cluster and the link that start_seeding() has chosen
   std::unique_ptr<client::SeedRun> run;
+  std::shared_ptr<const EarlierLinks> earlier =
+      nullptr;  // null without an agent, and for a release
 };
 
 // Checks the flags, and reads those that name files. Call it once, before start_seeding().
@@ -39,6 +44,9 @@ struct CopiesOutcome {
   Result<nlohmann::json> done = Error{};
   std::uint64_t bytes = 0;  // of one replica, if a planner has reported them
 };
+CopiesOutcome await_copies(const Seeding& seeding, const replica::ReplicateOrder& order,
+                           CopiesProgress& progress);
+// The same, and shows the result.
 CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrder& order);
 
 // Shows the uploads until the seeding has ended. Only for a seeding that ends with this process.

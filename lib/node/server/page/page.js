@@ -22,6 +22,7 @@ let members = new Map(); // of the swarm that is shown, by id; those that left t
 let hostNames = new Map(); // by IP:PORT, and by IP
 let hostNamesTime = -Infinity;
 let showsUnnamed = false;
+let showsVersions = false;
 let timer = 0;
 let asking = 0; // the number of the last question: an answer to an earlier one is dropped
 
@@ -45,6 +46,12 @@ function timeText(seconds) {
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.round(seconds % 60)} s`;
   if (seconds < 172800) return `${Math.floor(seconds / 3600)} h ${Math.round(seconds / 60) % 60} min`;
   return `${Math.floor(seconds / 86400)} days`;
+}
+
+// As in `p2p list`, in the browser's time zone.
+function dateText(unixTime) {
+  const date = new Date(1000 * unixTime);
+  return new Date(date - 60000 * date.getTimezoneOffset()).toISOString().slice(0, 19).replace('T', ' ');
 }
 
 // Never 100 % before all is there.
@@ -275,8 +282,24 @@ function importRows(imports, images) {
   return rows;
 }
 
-// The imports of a repository stand together, the newest first.
-const byName = (a, b) => (a.repository || a.name).localeCompare(b.repository || b.name) || (a.age || 0) - (b.age || 0);
+// The imports of a repository and the versions of a name stand together, the newest first.
+const byName = (a, b) => (a.repository || a.name).localeCompare(b.repository || b.name) || (a.age || 0) - (b.age || 0) || (b.added || 0) - (a.added || 0);
+
+// Contents that share a name show their times. An idle one is `earlier` if another is known to be newer.
+function markVersions(rows) {
+  const versions = new Map();
+  for (const row of rows.filter(({ name }) => name)) {
+    if (!versions.has(row.name)) versions.set(row.name, []);
+    versions.get(row.name).push(row);
+  }
+  for (const same of [...versions.values()].filter(({ length }) => length > 1)) {
+    const newest = Math.max(...same.map((row) => row.added || 0));
+    for (const row of same) {
+      row.note = `${bytesText(row.bytes)}, ${row.added ? dateText(row.added) : 'time unknown'}`;
+      row.earlier = Boolean(row.added) && row.added < newest && !urgencyOf(row) && !isTyped(row.id);
+    }
+  }
+}
 
 function contentsOf({ swarms, others = [], replicas: { imports = [] } }) {
   const rows = [], images = new Map();
@@ -285,6 +308,7 @@ function contentsOf({ swarms, others = [], replicas: { imports = [] } }) {
     if (image) images.set(image, [...images.get(image) || [], swarm]);
     else rows.push({ ...swarm, ids: [swarm.id] });
   }
+  markVersions(rows);
   // Withdrawn digests remain as swarms while agents cache them.
   const requested = new Set(imports.map(({ name }) => name));
   const cached = [...images].filter(([name]) => /^p2p\.invalid\/.*@/.test(name) && !requested.has(name));
@@ -373,7 +397,13 @@ function drawContents(contents, unknown) {
   setText(folded.firstChild, `${count(unnamed, 'idle swarm', 'idle swarms')} without a known name.`);
   setText(folded.lastChild, showsUnnamed ? 'Hide' : 'Show');
 
-  const wanted = folded.hidden || showsUnnamed ? contents : contents.filter((row) => !isUnnamed(row));
+  const earlier = contents.filter((row) => row.earlier).length;
+  const versions = element('versions');
+  versions.hidden = earlier === 0;
+  setText(versions.firstChild, `${count(earlier, 'earlier version', 'earlier versions')}.`);
+  setText(versions.lastChild, showsVersions ? 'Hide' : 'Show');
+
+  const wanted = contents.filter((row) => (folded.hidden || showsUnnamed || !isUnnamed(row)) && (showsVersions || !row.earlier));
   const rows = wanted.slice(0, kMaxContents);
   element('swarms').hidden = rows.length === 0;
   const body = element('swarms').tBodies[0];
@@ -605,6 +635,7 @@ function factsOf(swarm) {
   facts.push(['Complete', `${swarm.finished.toLocaleString('en')} of ${count(swarm.fetchers, 'fetcher', 'fetchers')}`]);
   facts.push(['Seeders', swarm.seeders.toLocaleString('en')]);
   if (swarm.no_source) facts.push(['Problem', 'no source']);
+  if (swarm.added) facts.push(['Added', dateText(swarm.added)]);
   if (swarm.chunks) facts.push(['Size', bytesText(swarm.bytes)], ['Chunks', swarm.chunks.toLocaleString('en')]);
   if (swarm.reporting && swarm.fetching) {
     const part = swarm.reporting < swarm.peers ? ` from ${swarm.reporting} of ${swarm.peers}` : '';
@@ -764,6 +795,10 @@ function show() {
 element('filter').addEventListener('input', draw);
 element('folded').lastChild.addEventListener('click', () => {
   showsUnnamed = !showsUnnamed;
+  draw();
+});
+element('versions').lastChild.addEventListener('click', () => {
+  showsVersions = !showsVersions;
   draw();
 });
 window.addEventListener('hashchange', show);
