@@ -292,8 +292,7 @@ void add_cp(CommandSpec& app, Run& run) {
   add_write_options(*command, *options)->help =
       "Replace an existing copy as a whole, which deletes all other files in it";
   for (FlagSpec& flag : command->flags)
-    if (flag.name == "--dry-run")
-      flag.help = "With --update or --overwrite: only list what would change";
+    if (flag.name == "--dry-run") flag.help = "Only list what --update or --overwrite would do";
   add_selection_flags(*command, options->tree_flags);
   add_option(*command, "-a,--archive", options->tree_flags.archive,
              "The default for a path: modes, times, hard links and attributes are preserved")
