@@ -29,6 +29,7 @@ struct SessionConfig : peer::SessionConfig {
   std::vector<Endpoint> advertised = {};
   std::string shown_name = {};                          // of a blob, to those who may know names
   std::shared_ptr<net::Bandwidth> bandwidth = nullptr;  // if it shares set_limits() with others
+  std::uint32_t added = 0;                              // see tracker::Report
 };
 
 struct PeerSample {

@@ -1,4 +1,4 @@
-#include "replica/import_pruner.h"
+#include "replica/version_pruner.h"
 
 #include <catch2/catch.hpp>
 
@@ -9,10 +9,10 @@
 namespace p2p::replica {
 namespace {
 
-using StampKind = ImportStamp::Kind;
+using StampKind = VersionStamp::Kind;
 constexpr char kPrunedRepository[] = "p2p.invalid/app";
 
-Request built_digest(std::uint64_t number, ImportStamp stamp) {
+Request built_digest(std::uint64_t number, VersionStamp stamp) {
   Request request{.version = 7,
                   .copies = 1,
                   .name = kPrunedRepository,
@@ -32,8 +32,8 @@ Request tag_for(Request digest) {
   return digest;
 }
 
-RepositoryRequests listing_with(const std::vector<Request>& requests) {
-  RepositoryRequests listing;
+ListedVersions listing_with(const std::vector<Request>& requests) {
+  ListedVersions listing;
   for (const Request& request : requests) listing[request.id] = test::shared(request);
   return listing;
 }
@@ -61,8 +61,9 @@ TEST_CASE("an import's stamp is valid only for its version, and only whole") {
   Random random(1);
   for (int round = 0; round < 500; ++round) {
     Request request{.version = random.next(), .owner = std::string(random.below(500), 'x')};
-    const ImportStamp stamp{random.chance(0.5) ? StampKind::kEnded : StampKind::kExpected,
-                            random.next()};
+    const VersionStamp stamp{random.chance(0.5) ? StampKind::kEnded : StampKind::kExpected,
+                             random.next(),
+                             random.chance(0.5) ? "" : seed_series(0, {std::to_string(round)}, {})};
     set_stamp(request, {});
     set_stamp(request, stamp);
     REQUIRE(stamp_of(request) == stamp);
@@ -104,7 +105,7 @@ TEST_CASE("an unsigned digest displaces none of an operator") {
 }
 
 TEST_CASE("pruning needs every planner, and loses against a concurrent change") {
-  ImportPruner pruner({{.name = kPrunedRepository}}, 0, Time());
+  VersionPruner pruner({{.name = kPrunedRepository}}, 0, Time());
   Request digest = untagged_at(1);
   pruner.on_connected(1, Time());
 
@@ -127,6 +128,79 @@ TEST_CASE("pruning needs every planner, and loses against a concurrent change") 
   CHECK(pruner.take_withdrawn().empty());
 }
 
+std::string nightly_series(const char* key = "key") {
+  return seed_series(1000, {"/srv/build"}, bytes_of(std::string_view(key)));
+}
+
+Request seeded_at(std::uint64_t time, const std::string& series = nightly_series()) {
+  Request request = test::content_request(time, 1);
+  request.owner = "operator";
+  set_stamp(request, {StampKind::kEnded, time, series});
+  return request;
+}
+
+TEST_CASE("a series is that of one user, its paths and one key") {
+  const std::set<std::string> all = {seed_series(1, {"/a", "/b"}, {}),
+                                     seed_series(2, {"/a", "/b"}, {}), seed_series(1, {"/a/b"}, {}),
+                                     seed_series(1, {"/a"}, {}), seed_series(1, {"/a"}, Bytes{1})};
+  CHECK(all.size() == 5);
+  CHECK(all.contains(seed_series(1, {"/b", "/a"}, {})));
+}
+
+TEST_CASE("a seed withdraws only its own earlier versions, and counts those with a copy") {
+  SeedVersions seed{nightly_series(), *seeded_at(6).content(), 6};
+  for (const std::uint64_t time : {1u, 2u, 3u, 4u, 6u, 7u})
+    seed.with_copies.insert(seeded_at(time).id);
+  const auto listing =
+      listing_with({seeded_at(1, nightly_series("other")), seeded_at(2), seeded_at(3), seeded_at(4),
+                    seeded_at(5), seeded_at(6), seeded_at(7)});
+  auto without_oldest = listing;
+  without_oldest.erase(seeded_at(2).id);
+
+  const PrunePlan plan = plan_seed_pruning({listing, without_oldest}, 1, seed, Authority());
+  REQUIRE(plan.surplus.size() == 1);
+  CHECK(*plan.surplus[0] == seeded_at(3));
+  CHECK(plan.exempt == 1);
+}
+
+TEST_CASE("with operators, a stamp counts only on a request that the seed's key has signed") {
+  const Signer own = Signer::from_seed(Secret::random()),
+               other = Signer::from_seed(Secret::random());
+  const auto listing =
+      listing_with({seeded_at(1), sign_request(seeded_at(2), seeded_at(2).id, other),
+                    sign_request(seeded_at(3), seeded_at(3).id, own)});
+  Operators operators = {own.id(), other.id()};
+  std::ranges::sort(operators);
+
+  const SeedVersions seed{nightly_series(), {}, 9, {}, own.id()};
+  const PrunePlan plan = plan_seed_pruning({listing}, 0, seed, Authority(operators));
+  REQUIRE(plan.surplus.size() == 1);
+  CHECK(*plan.surplus[0] == seeded_at(3));
+}
+
+TEST_CASE("a seed whose own request is gone withdraws nothing") {
+  VersionPruner pruner({.request = seeded_at(2), .series = nightly_series()}, 0, Time());
+  pruner.on_connected(1, Time());
+  play_planner(pruner, 1, {seeded_at(1)});
+  pruner.advance(1);
+  CHECK_FALSE(pruner.outcome().value());
+  CHECK_FALSE(pruner.poll(1));
+}
+
+TEST_CASE("a request for all hosts names a limited number of those that are down") {
+  const Request request = test::content_request(1, kAllHosts);
+  Planner planner(Clock(), {test::shared(request)});
+  for (SessionId id = 1; id <= kMaxNamedDownHosts + 1; ++id) {
+    REQUIRE(static_cast<bool>(planner.on_message(id, test::hello(id), Clock())));
+    planner.on_closed(id, Clock());
+  }
+
+  REQUIRE(static_cast<bool>(planner.on_message(0, Query{Query::Kind::kById, request.id}, Clock())));
+  const auto down = std::get<Tally>(**decode(encode(*planner.poll(0)))).down_hosts.value();
+  CHECK(down.count == kMaxNamedDownHosts + 1);
+  CHECK(down.named.size() == kMaxNamedDownHosts);
+}
+
 TEST_CASE("pruning reads all pages of 3,000 builds") {
   std::vector<RequestPtr> saved = {test::shared(tag_for(untagged_at(1)))};
   for (std::uint64_t time = 1; time <= 3000; ++time)
@@ -135,7 +209,7 @@ TEST_CASE("pruning reads all pages of 3,000 builds") {
   for (const Message& message : {Message(test::hello(1)), Message(Synced())})
     REQUIRE(static_cast<bool>(planner.on_message(2, message, Clock())));
 
-  ImportPruner pruner({{.name = kPrunedRepository}}, 10, Time());
+  VersionPruner pruner({{.name = kPrunedRepository}}, 10, Time());
   pruner.on_connected(1, Time());
   while (const auto sent = pruner.poll(1)) {
     REQUIRE(static_cast<bool>(planner.on_message(1, *sent, Clock())));
@@ -145,8 +219,8 @@ TEST_CASE("pruning reads all pages of 3,000 builds") {
 
   const auto withdrawn = pruner.take_withdrawn();
   REQUIRE(withdrawn.size() == 2989);
-  CHECK(withdrawn.front() == untagged_at(2).name);
-  CHECK(withdrawn.back() == untagged_at(2990).name);
+  CHECK(withdrawn.front()->name == untagged_at(2).name);
+  CHECK(withdrawn.back()->name == untagged_at(2990).name);
 }
 
 TEST_CASE("a tag's digest is stamped before the tag moves, also with a clock that is behind") {
@@ -155,7 +229,7 @@ TEST_CASE("a tag's digest is stamped before the tag moves, also with a clock tha
   const auto submitted = play_planner(requester, 1, {untagged_at(1), tag_for(untagged_at(1))});
   REQUIRE(submitted.size() == 2);
   CHECK(submitted[0].name == untagged_at(1).name);
-  CHECK(stamp_of(submitted[0]) == ImportStamp{StampKind::kEnded, 8});
+  CHECK(stamp_of(submitted[0]) == VersionStamp{StampKind::kEnded, 8});
 }
 
 TEST_CASE("an import restores its expiry if a concurrent one has shortened it") {
