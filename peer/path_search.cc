@@ -18,8 +18,8 @@ constexpr Duration kMinTrialTime = std::chrono::milliseconds(300);
 constexpr std::uint64_t kMaxChunksBesideTrial = 64;
 constexpr Duration kMaxTrialTime = std::chrono::seconds(2);
 constexpr double kFasterRatio = 2;
-constexpr Duration kFirstTrialPause = std::chrono::seconds(2);
-constexpr Duration kLastTrialPause = std::chrono::minutes(5);
+constexpr Duration kFirstPathPause = std::chrono::seconds(2);
+constexpr Duration kLastPathPause = std::chrono::minutes(5);
 
 // No netmask is known. The network is the shortest prefix, in bytes, that tells the address from
 // the one in use.
@@ -74,7 +74,7 @@ void PathSearch::end_trial(Path& path, bool is_faster, Time now) {
   Network& network = *path.network;
   path.is_on_trial = false;
   network.is_faster = is_faster;
-  network.next_trial = now + Backoff(kFirstTrialPause, kLastTrialPause).after(++network.trials);
+  network.next_trial = now + Backoff(kFirstPathPause, kLastPathPause).after(++network.trials);
 }
 
 bool PathSearch::open(const PeerConnection& first, const Endpoint& endpoint, Time now) {
