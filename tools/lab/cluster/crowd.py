@@ -10,7 +10,8 @@
   medium                   8 MiB to 120 hosts at 2000 kbit/s, by a tracker
   unequal-10, unequal-50   4 fast hosts beside 36 or 20 that are 10 or 50 times slower; only the fast ones are timed
   unequal-agents           the same through agents, with hosts that are 125 times slower
-  unequal-slow             as unequal-10, and the slow hosts are timed too
+  unequal-small            4 fast hosts fetch only 4 MiB, 5 s after 20 that are 25 times slower
+  unequal-slow             8 MiB to 4 fast hosts and 36 that are 10 times slower; the slow ones are timed
   unplugged                8 MiB to 48 hosts at 4000 kbit/s, of which 14 lose all packets after a quarter of the bound
   handshakes               0.25 MiB to 250 hosts, from a seeder at 200 kbit/s that is also the tracker
   large-1000, large-1500   2 MiB from a seeder at 8000 kbit/s that is also the tracker

@@ -167,6 +167,7 @@ ROWS = {
     "unequal-10": Row(Route.TRACKER, 4, 16, 10_000, 10_000, slow_hosts=36, slow_kbit=1000, head_start_s=3, max_times_bound=1.5),
     "unequal-50": Row(Route.TRACKER, 4, 128, 100_000, 100_000, slow_hosts=20, slow_kbit=2000, max_times_bound=1.5),
     "unequal-agents": Row(Route.AGENTS, 4, 32, 50_000, 50_000, slow_hosts=20, slow_kbit=400, head_start_s=5, max_times_bound=2),
+    "unequal-small": Row(Route.TRACKER, 4, 4, 10_000, 10_000, slow_hosts=20, slow_kbit=400, head_start_s=5, max_times_bound=3),
     "unequal-slow": Row(Route.TRACKER, 4, 8, 20_000, 20_000, slow_hosts=36, slow_kbit=2000, max_slow_times_bound=1.5),
     "unplugged": Row(Route.TRACKER, 34, 8, 4000, 4000, unplugged_hosts=14, max_times_bound=1.8),
     "handshakes": Row(Route.DIRECT, 250, 0.25, None, 200),
