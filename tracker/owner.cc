@@ -26,6 +26,20 @@ std::uint8_t percent_of(std::uint16_t permille) {
   return static_cast<std::uint8_t>(std::min(permille / 10, kFullPercent - 1));
 }
 
+// A source has places for about this many, and finds the fast hosts only among those that dial it.
+constexpr std::size_t kMaxSwarmAtSource = 100;
+
+// A random list may lack a source, and a host that its peers supply would never ask for one.
+void include_source(std::vector<PeerRecord>& peers, PeerTable& table, const Announce& announce,
+                    const IpAddress& asker) {
+  if (peers.empty() || table.swarm_size(announce.swarm) > kMaxSwarmAtSource) return;
+  if (peers.front().far || std::ranges::any_of(peers, &PeerRecord::complete)) return;
+
+  for (const TableEntry& source : table.sample_sources(announce.swarm, asker))
+    if (announce.zone.empty() || source.zone == announce.zone)
+      peers.front() = {source.endpoint, true};
+}
+
 bool same_family(const IpAddress& a, const IpAddress& b) { return a.is_v4() == b.is_v4(); }
 
 }  // namespace
@@ -184,6 +198,7 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
   note_use(connection, interval);
   Handout answer{announce.swarm, interval, {}};
   if (!complete) answer.peers = peers_for(announce, connection);
+  if (newcomer && !complete) include_source(answer.peers, table_, announce, connection.observed);
   if (announce.reachable.has_value()) {  // it is left out beside a word
     if (complete && *announce.reachable) table_.set_reachable(announce.swarm, connection.peer);
     if (!complete && announce.starving && !newcomer)

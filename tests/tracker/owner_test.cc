@@ -706,3 +706,21 @@ TEST_CASE("a peer that keeps starving is handed a complete peer that others have
     CHECK(std::ranges::count(peers, PeerRecord{{host(77), 4000}, true}) == 1);
   }
 }
+
+TEST_CASE("in a small swarm, each newcomer is handed a source") {
+  Fixture f;
+  Announce source = announce_of(kSwarm, Event::kCompleted, 4000, 0);
+  f.connect(1);
+  f.say(1, source);
+
+  std::size_t without = 0;
+  for (ConnectionId id = 2; id <= 200; ++id) {
+    drain(f.owner);
+    f.connect(id);
+    f.say(id, announce_of(kSwarm, Event::kStarted, 4000, 9));
+    const auto peers = f.handout().peers;
+    without += std::ranges::none_of(peers, &PeerRecord::complete);
+    if (id == 100) CHECK(without == 0);
+  }
+  CHECK(without > 50);
+}
