@@ -210,7 +210,7 @@ Finding judge_fetch(const FetchFacts& facts, const HostTraffic& traffic) {
   if (peers.empty())
     return bottleneck(
         "peers", absl::StrCat("its peers: ", now.peers.size(), " connected, and none sends data"),
-        peer_advice);
+        now.peer_bytes == 0 ? kMtuAdvice : peer_advice);
   const std::optional<double> gain = best_gain_of_peers(facts);
   const bool has_faster_peer = gain >= kFasterPeer * received + kCaughtUpChunks * now.chunk_bytes;
   if (has_faster_peer || now.source_has_room)

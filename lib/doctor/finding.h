@@ -49,6 +49,9 @@ void from_json(const nlohmann::json& json, Finding& finding);
 // A line for each finding and each advice, and a summary. Safe for a terminal, and without secrets.
 std::string report_text(const Findings& findings);
 
+inline constexpr const char* kMtuAdvice =
+    "the path may drop large packets: check its MTU with `ping -M do -s 1472`, and let ICMP "
+    "through; otherwise run `p2p doctor` on a peer";
 inline constexpr const char* kCannotServeAdvice =
     "that peer's log names the file; restore it, or seed an intact copy by `p2p seed PATH --link "
     "LINK`";

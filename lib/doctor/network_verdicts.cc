@@ -442,8 +442,7 @@ Finding judge_peers(const SwarmFacts& facts) {
     return finding(
         facts.read.bytes ? Level::kWarning : Level::kProblem, "no_data",
         StrCat("the handshake with ", facts.read.mute_peer, " passes, but no data arrives"),
-        "the path may drop large packets: check its MTU with `ping -M do -s 1472`, and let "
-        "ICMP through; otherwise run `p2p doctor` on that peer");
+        kMtuAdvice);
   if (facts.is_like_grant && facts.contacts.empty() && facts.key != KeyState::kPresent)
     return finding(
         Level::kUnknown, "key_missing",

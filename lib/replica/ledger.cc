@@ -258,6 +258,9 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
     reasons.push_back(absl::StrCat(
         "no reachable host has the data; seed or replicate it again, or run `p2p replicate ",
         request.id.short_hex(), " --copies 0`"));
+    if (entry.is_new)
+      reasons.emplace_back(
+          "a source behind NAT or a firewall needs an open port, or holders that have one");
     if (is_lost) reasons.push_back(entry.last_lost + " had a copy, and is down");
     obstacles.down.append_to(reasons);
     obstacles.sourceless.append_to(reasons, 1);  // they all have the same to say

@@ -261,6 +261,14 @@ TEST_CASE("the rate limit of a request is named as the bottleneck") {
   CHECK(judge_fetch(facts, {}).cause == "peers");
 }
 
+TEST_CASE("a fetch that has never received data from its peers is advised to check the MTU") {
+  FetchFacts facts = fetch_from_peer();
+  facts.first = facts.last;
+  CHECK(judge_fetch(facts, {}).advice != kMtuAdvice);
+  facts.first.peer_bytes = facts.last.peer_bytes = 0;
+  CHECK(judge_fetch(facts, {}).advice == kMtuAdvice);
+}
+
 TEST_CASE("a rate limit is the bottleneck only if the wire is at it") {
   const FetchFacts facts = fetch_from_peer();
   CHECK(judge_fetch(facts, {}).cause == "peers");
