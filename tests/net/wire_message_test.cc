@@ -24,7 +24,7 @@ TEST_CASE("no family, an unknown family and garbage are refused") {
 TEST_CASE("a message that only a later version knows is passed over, a wrong one is not") {
   const auto read = [](const Bytes& body) { return net::MessageReader().read(body); };
   // Of each family the first number that is not known, the same with elements, and a high one.
-  for (const Bytes& body : {Bytes{1, 0x91, 12}, Bytes{2, 0x91, 31}, Bytes{2, 0x93, 31, 0x90, 0xc2},
+  for (const Bytes& body : {Bytes{1, 0x91, 13}, Bytes{2, 0x91, 31}, Bytes{2, 0x93, 31, 0x90, 0xc2},
                             Bytes{1, 0x91, 0xcd, 1, 0}, Bytes{3, 0x91, 4}}) {
     const auto message = read(body);
     REQUIRE(message.has_value());

@@ -582,7 +582,8 @@ TEST_CASE("the search notices a host that waits beside an idle source") {
   CHECK(broken(scenario, minutes(60)).empty());
   scenario.tuning.most_places = scenario.tuning.max_neighbours;
   scenario.tuning.min_slow_time = minutes(60);
-  scenario.tuning.uplink_gain = 1e9;
+  scenario.tuning.uplink_step = 0;
+  scenario.tuning.seeder_slots = 2;
   scenario.tuning.chunks_per_trial_slot = UINT32_MAX;
   CHECK_THAT(broken(scenario, minutes(60)), Catch::Contains("beside an idle source"));
 }

@@ -210,7 +210,8 @@ class BesideLastRelease(WithLastRelease, Crowd):
         return started
 
     def test_released_and_new_hosts_share_a_full_seeder(self):
-        self.start_seeder(SLOW_RATE, "--verbose")  # it sends for three heartbeat intervals
+        # It sends for three heartbeat intervals, and gains a slot with each chunk.
+        self.start_seeder(SLOW_RATE, "--verbose", chunk_size=SIZE // 4)
         self.start_mixed(SLOTS)
         wait_until(lambda: self.seeder.error_text().count("connected to peer") >= SLOTS, "the seeder is full", self.seeder)
         latecomers = self.start_mixed(CROWD - SLOTS)
