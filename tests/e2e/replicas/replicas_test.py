@@ -94,6 +94,27 @@ class Commands(Cluster):
         self.ci_run("replicate", link, "--copies", 2, "--zone", "a", "--wait")
         self.assertLessEqual(set(self.wait_copies(hosts, 2)), set(hosts[:3]))
 
+    def test_every_route_warns_before_it_replicates_private_files(self):
+        def warnings(process):
+            return process.error_text().count("has private files")
+
+        holder = self.holder()
+        self.assertEqual(warnings(self.ci_run("seed", self.source, "--copies", 1)), 0)
+        (self.source / "deep/c.bin").chmod(0o600)
+        self.assertEqual(warnings(self.ci_run("seed", self.source, "--copies", 1, "--private", "open")), 0)
+
+        seed = self.ci_run("seed", self.source, "--copies", 1, "--name", "grades")
+        self.assertRegex(seed.error_text(), "(?s)warning: grades has private files.* 1 of 1")
+        self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+        publish = ("publish", "app", self.source, "--key", self.folder / "publisher.key", "--copies", 1)
+        self.assert_refused(self.ci(*publish), (USAGE, "--private keep"))
+        for process in (self.ci_run("replicate", seed.first_line(), "--copies", 1),
+                        holder.run("replicate", "grades", "--copies", 1),
+                        holder.run("seed", self.source, "--copies", 1),
+                        self.ci_run("seed", self.source, "--copies", 1, "--archive"),
+                        holder.run(*publish, "--private", "keep")):
+            self.assertEqual(warnings(process), 1, process.error_text())
+
     def test_all_includes_later_hosts_and_a_purge_spares_pins(self):
         hosts = [self.holder() for _ in range(2)]
         bystander = self.host(agent=True)

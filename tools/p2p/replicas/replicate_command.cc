@@ -3,7 +3,9 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
+#include "client/dry_run.h"
 #include "client/store_client.h"
+#include "net/log.h"
 #include "origin/url.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/json_output.h"
@@ -11,6 +13,7 @@
 #include "tools/p2p/replicas/image_replication.h"
 #include "tools/p2p/replicas/origin_replication.h"
 #include "tools/p2p/transfer/fetch_progress.h"
+#include "tools/p2p/transfer/private_archive.h"
 
 namespace p2p::cli {
 namespace {
@@ -123,11 +126,25 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options,
     job.request.timeout = next_timeout();
     const auto found = fetch_manifest(job, options);
     if (!found) return failure(found.error());
+    warn_of_private_replicas(*found->manifest, link.content);
     order.name = found->manifest->name;
     order.bytes = found->manifest->layout().total_bytes;
   }
   order.timeout_seconds = to_seconds(limit.left());
   return run_order(order, options, job.agent, on_event);
+}
+
+Status warn_if_private(const client::Client& agent, const ContentId& content) {
+  const engine::Request request{.source = engine::StoredSource{content.hex()},
+                                .demand = engine::Demand::kManifest};
+  const auto found = client::fetch_manifest({request, agent}, nullptr);
+  if (found)
+    warn_of_private_replicas(*found->manifest, content);
+  else if (found.error().code == ErrorCode::kInterrupted)
+    return found.error();
+  else
+    net::log_warn("cannot check for private files: ", found.error().message);
+  return {};
 }
 
 // An image, or a name or id of a content of this host's agent or of an existing request.
@@ -144,6 +161,7 @@ Result<nlohmann::json> replicate_named(const ReplicateOptions& options,
   order.text = options.source.text;
   if (agent && !options.withdraws()) {
     if (const auto found = client::find_content(*agent, options.source.text)) {
+      if (!found->is_blob) P2P_TRY(warn_if_private(*agent, found->id));
       order.stored = {found->id};
       order.text.clear();
     } else if (found.error().code != ErrorCode::kUsage) {

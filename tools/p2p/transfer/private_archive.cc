@@ -30,15 +30,26 @@ void warn_of_other_users(const client::Client& agent, const std::string& name) {
         "`p2p rm` takes it out, and `p2p cp` copies privately");
 }
 
+bool has_private_files(const Manifest& manifest) {
+  if (!manifest.archive) return has_private_marks(manifest);
+  const auto is_private = [](const Metadata& each) { return (each.mode & S_IROTH) == 0; };
+  return std::ranges::any_of(manifest.archive->folders, is_private) ||
+         std::ranges::any_of(manifest.archive->entries, is_private);
+}
+
 }  // namespace
 
+void warn_of_private_replicas(const Manifest& manifest, const ContentId& content) {
+  if (has_private_files(manifest))
+    net::log_warn(manifest.name,
+                  " has private files, but every user of the cluster's agents can fetch its "
+                  "replicas; `p2p replicate ",
+                  content.short_hex(),
+                  " --copies 0 --purge` takes them out, and `p2p cp` copies privately");
+}
+
 void warn_of_private_archive(const client::Client& agent, const Manifest& manifest) {
-  if (has_private_marks(manifest)) warn_of_other_users(agent, manifest.name);
-  if (!manifest.archive) return;
-  const auto is_private = [](const Metadata& each) { return (each.mode & S_IROTH) == 0; };
-  if (std::ranges::any_of(manifest.archive->folders, is_private) ||
-      std::ranges::any_of(manifest.archive->entries, is_private))
-    warn_of_other_users(agent, manifest.name);
+  if (has_private_files(manifest)) warn_of_other_users(agent, manifest.name);
 }
 
 void warn_of_private_archive(const client::Client& agent, const std::filesystem::path& path) {

@@ -10,4 +10,8 @@ void warn_of_private_archive(const client::Client& agent, const Manifest& manife
 // For a path that the agent scans itself. It looks only at the top.
 void warn_of_private_archive(const client::Client& agent, const std::filesystem::path& path);
 
+// Call it before the request. It warns without asking who may use the holders' agents, since the
+// planners can choose other holders at any time.
+void warn_of_private_replicas(const Manifest& manifest, const ContentId& content);
+
 }  // namespace p2p::cli

@@ -203,7 +203,7 @@ Result<Seeding> seed_in_place(const SeedOptions& options,
 
   const Status seeded = run->seed(std::move(own), request,
                                   {how.job.progress, how.on_refused, net::log_warn<std::string>});
-  if (seeded && agent &&
+  if (seeded && agent && !options.wants_copies() &&
       (options.tree.archive || options.tree.private_entries == PrivateEntries::kKeep))
     for (const auto& path : request.paths) warn_of_private_archive(*agent, path);
   if (seeded) return Seeding{options, std::move(run)};
@@ -258,7 +258,7 @@ Result<Seeding> seed_from_store(const SeedOptions& options, const client::Client
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(Scan scanned, request.link ? source_of_link(options, *request.link) : scan(options));
   request.scan = std::make_shared<Scan>(std::move(scanned));
-  warn_of_private_archive(agent, *request.scan->manifest);
+  if (!options.wants_copies()) warn_of_private_archive(agent, *request.scan->manifest);
 
   auto run = std::make_unique<client::SeedRun>(agent);
   if (const Status stored = run->seed_from_store(std::move(request)); !stored)
@@ -457,6 +457,12 @@ Result<Seeding> start_seeding(SeedOptions options) {
 
 Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
   const Link& link = seeding.run->seeded().link;
+  P2P_ASSIGN(const auto manifest, seeding.run->manifest());
+  if (manifest)
+    warn_of_private_replicas(*manifest, link.content);
+  else
+    net::log_warn("cannot check for private files, since the agent has not sent the file list");
+
   replica::ReplicateOrder order = copies_order(seeding.options.copies);
   order.is_seed = order.wait = true;
   order.stored = {link.content};
