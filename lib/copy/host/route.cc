@@ -129,7 +129,10 @@ bool CopyRoute::leave_agent_after(const Error& why) {
 
   // An agent is only once in a swarm, so a target on the source's host must do without it.
   if (why.cause == Cause::kInUse) {
-    network_.limits = net::strictest(network_.limits, agent_limits_);
+    net::BandwidthLimits& limits = network_.limits;
+    limits = net::strictest(limits, agent_limits_);
+    // The agent uses up the host's upload limits. Peers would take a still slower host for dead.
+    if (limits.up != 0 || limits.peer_up != 0) limits.up = net::kLeastBytesPerSecond;
   } else {
     agent_limits_ = {};
     handlers_.on_left_agent(why);

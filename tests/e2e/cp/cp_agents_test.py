@@ -132,6 +132,13 @@ class Routes(WithAgents):
         self.assert_copied(process := self.start_cp("model", f"{SOURCE},a:"), [SOURCE, "a"])
         self.assertEqual(process.error_text(), "")
 
+    def test_a_target_beside_the_source_does_not_double_its_limit(self):
+        self.start_agents([SOURCE], "--up-limit", "3MB/s")
+        self.login("a", f"until [ -e {self.hosts}/{SOURCE}/model ]; do sleep 0.05; done")
+        self.assert_copied(process := self.start_cp("model", f"{SOURCE},a:"), [SOURCE, "a"])
+        beside_agent = 20_000 * process.json_lines()[-1]["seconds"] + MIB // 4
+        self.assertGreater(self.status(SOURCE)["sent_bytes"], 6 * MIB - beside_agent)
+
     def test_an_interrupted_copy_resumes(self):
         self.start_agents([SOURCE, "a"])
         process = self.start_cp("model", "a:", "--up-limit", SLOW)
