@@ -262,7 +262,8 @@ Error as_agent_failure(const Error& why) {
   if (why.side != Side::kAgent && why.side != Side::kUnknown) return why;
   const Error failure = why.on(Side::kAgent);
   if (why.cause == Cause::kUnsupported)
-    return failure.reworded("it runs an older version of p2p; restart it with this one");
+    return failure.reworded(
+        "it runs an older version of p2p; upgrade p2p on that host, and restart its agent");
   if (why.cause == Cause::kTimeout) return failure.reworded("it is not responding");
   const bool is_gone = why.cause == Cause::kConnectionLost || why.cause == Cause::kNoAgent;
   return is_gone ? failure.reworded("it has stopped") : failure;

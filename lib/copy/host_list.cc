@@ -83,7 +83,12 @@ std::string host_ranges(const std::vector<std::string>& names) {
   std::map<std::pair<std::string, std::string>, std::vector<std::pair<std::string, std::string>>>
       groups;
   std::vector<std::string> parts;
-  for (const std::string& name : names) {
+  // Within a group, this is the order of the numbers.
+  std::vector<std::string> sorted = names;
+  std::ranges::sort(sorted, {}, [](const std::string& name) {
+    return std::pair(name.size(), std::string_view(name));
+  });
+  for (const std::string& name : sorted) {
     const std::size_t end = name.find_last_of(kDigits) + 1,
                       begin = end == 0 ? 0 : name.find_last_not_of(kDigits, end - 1) + 1;
     const std::string number = name.substr(begin, end - begin);

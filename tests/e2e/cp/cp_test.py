@@ -343,7 +343,7 @@ class Habits(Copies):
         self.assertIn("s: queued and waiting", self.said("model", "stuck:", "--stall-timeout", "3", code=UNREACHABLE))
 
     def test_failed_hosts_can_be_pasted(self):
-        self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
+        self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead10,dead[08-09],a:", code=UNREACHABLE))
 
 
 class Permissions(Copies):
