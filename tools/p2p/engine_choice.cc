@@ -18,6 +18,7 @@
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/replicas/replica_call.h"
 
 namespace p2p::cli {
 namespace {
@@ -60,7 +61,7 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     return {};
   }
   if (job.agent && !text.starts_with("p2p:") && !read_link(text))
-    if (const auto found = client::find_content(*job.agent, text)) {
+    if (const auto found = client::find_content(*job.agent, resolve_request_id(text, job.agent))) {
       request.source = engine::StoredSource{found->id.hex()};
       job.is_blob = found->is_blob;
       return {};

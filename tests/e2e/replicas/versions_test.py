@@ -119,6 +119,16 @@ class Signed(Nightly):
             newest[key] = self.night("--operator-key", key, "--keep", 0)
             self.assertEqual(set(self.requested()), set(newest.values()))
 
+        row = self.requested()[newest["job.key"]]
+        self.assertNotEqual(row["id"], row["content"])
+        self.assertRegex(row["owner"], "^a user on ")
+        shown, = (line.split()[0] for line in holder.run("replicas").out if line and row["owner"] in line)
+        holder.run("fetch", shown, "-o", holder.got)
+        self.assertEqual(holder.got.read_bytes(), (self.folder / "build").read_bytes())
+        self.assertEqual(holder.run("link", row["id"], "--json").json_lines()[0]["id"], row["content"])
+        self.assertTrue(any(peer.get("complete") for peer in holder.run("lookup", shown, "--json").json_lines()))
+        self.assert_refused(holder.start("link", "0123456789ab"), (USAGE, "no content with the name or id"))
+
 
 class BesideLastRelease(WithLastRelease, Nightly):
     def setUp(self):

@@ -1,6 +1,7 @@
 #include "tools/p2p/replicas/replica_call.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -10,6 +11,8 @@
 #include "base/counted.h"
 #include "base/local_time.h"
 #include "base/units.h"
+#include "client/store_client.h"
+#include "content/bare_id.h"
 #include "images/name.h"
 #include "net/log.h"
 #include "replica/list_service.h"
@@ -185,6 +188,27 @@ Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                                             const std::vector<HostPort>& members) {
   return run_listing(agent::ReplicasRequest{with_tracker_ports(options.trackers)},
                      replica::replicas_service, options, agent, members);
+}
+
+std::string resolve_request_id(const std::string& text,
+                               const std::optional<client::Client>& agent) {
+  if (!agent || !looks_like_id(text)) return text;
+  if (const auto stored = client::find_content(*agent, text);
+      stored || stored.error().cause != Cause::kNotFound)
+    return text;
+
+  const NetworkOptions options;
+  if (!check_can_replicate(options, agent)) return text;
+  const auto listing = list_requests(options, agent);
+  if (!listing) {
+    net::log_warn("cannot look for a request with the id ", text, ": ", listing.error().message);
+    return text;
+  }
+
+  std::set<std::string> contents;
+  for (const agent::ListedRequest& row : listing->requests)
+    if (row.id.starts_with(text) && !row.content.empty()) contents.insert(row.content);
+  return contents.size() == 1 ? *contents.begin() : text;
 }
 
 Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,

@@ -53,6 +53,9 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
 Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                                             const std::optional<client::Client>& agent,
                                             const std::vector<HostPort>& members = {});
+// A signed request, or a name's, has another id than its content. If `text` is a prefix of such an
+// id, and names nothing in the agent's store, returns the content's id. Otherwise returns `text`.
+std::string resolve_request_id(const std::string& text, const std::optional<client::Client>& agent);
 Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,
                                          const std::optional<client::Client>& agent);
 // The requests and the hosts.

@@ -22,6 +22,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/network_options.h"
+#include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/store/image_references.h"
@@ -258,7 +259,7 @@ Result<int> remove_contents(const StoreFlags& options) {
 
 Result<int> print_links(const StoreFlags& options) {
   return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const Link link, client::link_of(agent, content));
+    P2P_ASSIGN(const Link link, client::link_of(agent, resolve_request_id(content, agent)));
     const std::string text = link.to_string();
     options.json ? print_json({{"id", link.content.hex()}, {"link", text}}) : print(text + "\n");
     return {};
