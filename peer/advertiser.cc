@@ -85,10 +85,7 @@ void Advertiser::flush(Time now) {
     // The sender of a chunk measures this host by its Have; see Paces.
     const bool has_sent = neighbour->delivered_at > neighbour->told_at &&
                           now - neighbour->told_at >= state_.tuning.min_slow_time / 4;
-    // A seeder learns from the first that its neighbours relay; see Uploader::places().
-    const bool is_first = neighbour->role == Role::kSeeder && state_.have.count() == batch_.size();
-    if (lacks || has_sent || is_first || state_.completed || untold.size() >= kMaxUntold)
-      tell(*neighbour, now);
+    if (lacks || has_sent || state_.completed || untold.size() >= kMaxUntold) tell(*neighbour, now);
   }
   batch_.clear();
   const bool is_urgent = state_.have.size() <= kMaxUnbatchedChunks && !uploader_.has_rival();

@@ -138,12 +138,9 @@ void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome out
 void Uploader::on_have(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
   Pace& pace = neighbour.uploads.pace;
   std::uint64_t bytes = 0;
-  for (const ChunkIndex chunk : chunks) {
-    if (!pace.take(chunk))
-      is_relayed_ = true;
-    else if (!queue_.is_open(neighbour.uploads, chunk))
+  for (const ChunkIndex chunk : chunks)
+    if (pace.take(chunk) && !queue_.is_open(neighbour.uploads, chunk))
       bytes += state_.layout.length_of(chunk);
-  }
   if (bytes == 0) return;
 
   queue_.paces().on_confirmed(pace, static_cast<double>(bytes) / state_.layout.usual_length(), now);
@@ -311,11 +308,10 @@ bool Uploader::outruns_neighbours() const {
 
 std::size_t Uploader::places() const {
   const Tuning& tuning = state_.tuning;
-  // A refused host comes back by itself, unless other peers supply it.
-  const std::size_t for_latecomers = is_relayed_ ? queue_.whole_sends() : 0;
   const std::size_t for_search =
       is_source() && !claim_.is_shared()
-          ? std::max(chunks_for_search(state_) / tuning.chunks_per_place, for_latecomers)
+          ? std::max<std::size_t>(chunks_for_search(state_) / tuning.chunks_per_place,
+                                  queue_.whole_sends())
           : 0;
   const std::size_t most = std::max(tuning.most_places, tuning.max_neighbours);
   if (has_room()) return most;

@@ -91,7 +91,6 @@ class Uploader {
   Budget::Rank rank_;
   UploadQueue queue_;
   UplinkProbe probe_;
-  bool is_relayed_ = false;     // a neighbour has got a chunk from another peer
   bool has_latecomer_ = false;  // its first request came after a chunk had left this source
   std::uint64_t confirmed_bytes_ = 0;
   // Since when sends have begun and less than kSourceProgressBytes have left, and how many have.

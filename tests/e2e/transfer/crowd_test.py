@@ -20,6 +20,7 @@ SLOTS = 18  # Tuning::max_neighbours
 STALL_TIMEOUT = 9
 # The seeder sends one copy a second, so the closed hosts in its slots need two stall timeouts.
 SIZE, RATE = MIB, "1MiB/s"
+LARGE_CHUNK = SIZE // 4  # a seeder gains a slot with each chunk that it has sent
 # One copy takes 16 s. Hosts that can reach each other need no more than that.
 SLOW_RATE = "64KiB/s"
 LONGEST_SILENCE = 90  # after which a host drops a connected peer; only then does its stall timeout run
@@ -104,7 +105,7 @@ class Crowd(Versions):
 
 class Closed(Crowd):
     def test_hosts_beyond_the_seeders_slots_wait_their_turn(self):
-        self.start_seeder(RATE, "--json")
+        self.start_seeder(RATE, "--json", chunk_size=LARGE_CHUNK)
         self.start_closed_crowd()
 
         self.assert_all_fetched()
@@ -116,7 +117,7 @@ class ClosedAgents(Crowd):
     def test_agents_of_a_cluster_wait_their_turn(self):
         self.start_cluster(key=True)
         hosts = [host.start_agent(*self.network_flags, listen=closed_address()) for host in self.new_hosts(CROWD)]
-        self.start_seeder(RATE, "--json")
+        self.start_seeder(RATE, "--json", chunk_size=LARGE_CHUNK)
         for host in hosts:
             self.start_fetch(host, "--stall-timeout", STALL_TIMEOUT)
 
@@ -210,8 +211,7 @@ class BesideLastRelease(WithLastRelease, Crowd):
         return started
 
     def test_released_and_new_hosts_share_a_full_seeder(self):
-        # It sends for three heartbeat intervals, and gains a slot with each chunk.
-        self.start_seeder(SLOW_RATE, "--verbose", chunk_size=SIZE // 4)
+        self.start_seeder(SLOW_RATE, "--verbose", chunk_size=LARGE_CHUNK)  # it sends for three heartbeat intervals
         self.start_mixed(SLOTS)
         wait_until(lambda: self.seeder.error_text().count("connected to peer") >= SLOTS, "the seeder is full", self.seeder)
         latecomers = self.start_mixed(CROWD - SLOTS)
