@@ -40,6 +40,7 @@ class SecondRun(ObjectStore):
                 self.assert_up_to_date(host, "fetch", link, "-o", host.got)
             self.assert_up_to_date(host, "fetch", links[0], "-o", host.folder / "got0", "--only", "b.bin")
 
+        self.assert_up_to_date(host, "fetch", links[2], "-o", host.got, "--copy", "none")
         host.run("fetch", links[2], "-o", host.got, "--pin")
         self.assertTrue(host.listed()["a.bin"]["pinned"])
 

@@ -461,9 +461,11 @@ Result<int> fetch(const FetchOptions& given) {
   }
 
   // A target that appears during the download is another program's, and no earlier result.
+  // An only copy is checked after on_open.
+  const bool is_only_copy = request.target && request.target->copy == CopyMode::kNone;
   bool has_begun = false;
   options.on_open = [&](const Manifest& manifest) {
-    has_begun = true;
+    has_begun = !is_only_copy;
     if (given.on_open) given.on_open(manifest);
   };
   const Job planned = job;
