@@ -45,6 +45,12 @@ class Keep(Nightly):
         nights.append(self.night("--keep", 2))
         self.assertEqual(self.last.json_lines()[-1]["withdrawn"], nights[:2])
         self.assertEqual({content: row["owner"] for content, row in self.requested().items()}, dict.fromkeys(nights[2:], "operator"))
+        (self.folder / "build").rename(self.folder / "moved")
+        (self.folder / "build").mkdir()
+        self.assert_refused(self.ci("seed", "build", "--copies", 1, "--keep", 0), (USAGE, "is empty"))
+        self.assertEqual(set(self.requested()), set(nights[2:]))
+        (self.folder / "build").rmdir()
+        (self.folder / "moved").rename(self.folder / "build")
         self.seed_on(self.publisher, "./build", "--keep", 0)
         self.assertEqual(set(self.requested()), {nights[-1]})
 
