@@ -45,7 +45,8 @@ void warn_of_private_replicas(const Manifest& manifest, const ContentId& content
                   " has private files, but every user of the cluster's agents can fetch its "
                   "replicas; `p2p replicate ",
                   content.short_hex(),
-                  " --copies 0 --purge` takes them out, and `p2p cp` copies privately");
+                  " --copies 0 --purge` takes them out, with an operator's key if the cluster has "
+                  "operators, and `p2p cp` copies privately");
 }
 
 void warn_of_private_archive(const client::Client& agent, const Manifest& manifest) {
