@@ -123,6 +123,9 @@ class Setup(Cluster):
         for host, text in ((maker, request), (other, content)):
             for command in ("fetch", "link", "pin", "inspect", "verify", "lookup", "grant", "fetch --no-agent", f"deploy {self.folder}/d release"):
                 process = host.start(*command.split(), text)
+                if host is maker and command in ("fetch", "link", "lookup"):
+                    self.assertEqual(process.wait(), OK, command)
+                    continue
                 self.assertNotEqual(process.wait(), OK, command)
                 self.assertIn("`p2p link NAME`", process.error_text(), command)
         other.run("fetch", maker.run("link", row["name"]).first_line(), "-o", "got")
