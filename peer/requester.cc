@@ -157,12 +157,17 @@ void Requester::fill_window(Time now) {
   }
 }
 
+// Overdue chunks count, since they may still arrive.
+bool Requester::may_exceed_window() const {
+  return has_memory() && ledger_.live() + ledger_.overdue() < max_unwritten_;
+}
+
 // Requests that wait at slow neighbours may fill the window, while a seeder would send at once. A
 // busy seeder is asked now and then, or it could never find out that this host is fast.
 void Requester::ask_ready_seeder(Time now) {
   const Neighbourhood& neighbours = state_.neighbours;
   if (neighbours.seeders() == 0 || neighbours.fetchers() == 0 || ledger_.anys() > 0) return;
-  if (claim_.is_shared() || has_local_ || only_reading_ || !has_memory()) return;
+  if (claim_.is_shared() || has_local_ || only_reading_ || !may_exceed_window()) return;
 
   for (const auto& each : neighbours.all()) {
     if (each->role != Role::kSeeder || !each->asks.empty()) continue;
@@ -260,7 +265,8 @@ void Requester::review_avoided(Time now) {
       ledger_.reopen(chunk);
       // The next slow neighbour would look less loaded than the seeder, and so on for ever.
       Neighbour& seeder = *avoided.seeder;
-      if (!ledger_.taken().test(chunk) && may_ask_too(seeder, now) && !seeder.find_ask(chunk))
+      if (!ledger_.taken().test(chunk) && may_exceed_window() && may_ask_too(seeder, now) &&
+          !seeder.find_ask(chunk))
         request(seeder, chunk, now);
     }
   }

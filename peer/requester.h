@@ -52,6 +52,7 @@ class Requester {
   std::uint32_t window_without_extras() const;
   bool has_extra_space() const;
   bool has_memory() const { return std::max(ledger_.live(), unwritten_) < max_unwritten_; }
+  bool may_exceed_window() const;
   // A duplicate pays only on a link that has nothing as urgent to do.
   bool may_duplicate() const { return !claim_.has_rival(); }
   ChunkIndex open_count() const { return state_.neighbours.availability().open_count(); }
