@@ -60,7 +60,7 @@ struct Join {
   std::uint64_t edition = 0;
   // The dialler is a neighbour already; see ExtraConnections.
   bool extra = false;
-  // Where the sender listens, if it has several addresses; see PathSearch.
+  // The sender lists its listening addresses here, if it has several; see PathSearch.
   std::vector<Endpoint> addresses = {};
   bool operator==(const Join&) const = default;
 };

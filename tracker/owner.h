@@ -390,7 +390,7 @@ class Owner {
   bool accepts_site(const SiteAddress& site, const Endpoint& listed_at) const;
   void add_site_peers(std::vector<PeerRecord>& peers, const SwarmId& swarm,
                       const TableEntry& asker);
-  // Of a source, as far as they mean the same host to the asker.
+  // Returns those further addresses of a source that mean the same host to the asker.
   std::vector<Endpoint> other_addresses(const TableEntry& source, const Connection& to) const;
   void add_other_family(std::vector<PeerRecord>& peers, const SwarmId& swarm, const Connection& to);
   void push_site_news(const SwarmId& swarm, const TableEntry& newcomer);

@@ -12,8 +12,8 @@ namespace p2p::cli {
 // the head. Every row has as many cells.
 std::string table_text(std::vector<std::vector<std::string>> rows);
 
-// Where rows share the cell in `name_column`, adds a column with each row's Unix time, which tells
-// such versions apart. `times` has one for each row after the head.
+// Adds a column of times if rows share the cell in `name_column`, to tell such versions apart.
+// `times` has a Unix time for each row after the head.
 void add_version_times(std::vector<std::vector<std::string>>& rows, std::size_t name_column,
                        const std::string& head, const std::vector<std::int64_t>& times);
 

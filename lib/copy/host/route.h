@@ -41,7 +41,7 @@ class CopyRoute : public engine::Engine {
   // `network` and `port` are for the engine in this process, whenever that is needed.
   Status start(engine::NetworkConfig network, std::uint16_t port);
 
-  // Where other hosts reach this one, which has `address` on their network.
+  // Returns the endpoint for other hosts to dial. `address` is this host's, on their network.
   Endpoint listening(const IpAddress& address) const;
   // Later fetches through the agent give this address to the source.
   void advertise(const Endpoint& address);

@@ -1,4 +1,4 @@
-// What `p2p seed` does and says about the earlier versions of its paths.
+// `p2p seed` withdraws the earlier versions of its paths, or warns of them.
 #pragma once
 
 #include "tools/p2p/transfer/seed_command.h"
