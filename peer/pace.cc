@@ -17,32 +17,34 @@ constexpr int kLeadMeanParts = 4, kSlowMeanParts = 8, kUsualMeanParts = 8;
 
 void Pace::on_started(ChunkIndex chunk, Time now) {
   if (under_way.size() == kMaxQueuedRequests) under_way.clear();
-  if (under_way.empty()) {
-    since = now;
-    rival = Duration::max();
-  }
+  if (under_way.empty()) restart(now);
   under_way.push_back(chunk);
+}
+
+void Pace::restart(Time now) {
+  since = now;
+  rival = Duration::max();
 }
 
 bool Pace::take(ChunkIndex chunk) { return std::erase(under_way, chunk) > 0; }
 
 void Paces::on_confirmed(Pace& pace, double size, Time now) {
   using Kind = Pace::Kind;
-  const Duration length = now - std::exchange(pace.since, now);
-  const Duration rival = std::exchange(pace.rival, Duration::max());
+  const Duration length = now - pace.since, rival = pace.rival;
+  pace.restart(now);
   if (size < kMinMeasuredSize) return;
   const Duration took = std::max(from_seconds(to_seconds(length) / size), Duration{1});
   pace.before_last = std::exchange(pace.last, took);
   const bool was_quick = is_quick(took, tuning_.quick_ratio);
   usual_time_ += (took - usual_time_) / (usual_time_ == Duration{} ? 1 : kUsualMeanParts);
 
-  if (!is_contested(now)) {
+  if (!has_both_kinds(now)) {
     if (!pace.is_fast()) return set(pace, was_quick ? Kind::kPromising : Kind::kUnknown);
     if (took > rival) return set(pace, Kind::kUnknown);
     lead(pace, now);
   } else if (pace.is_fast() && keeps_up(pace.best())) {
     lead(pace, now);
-  } else if (!keeps_up(took) && pace.skips_line()) {
+  } else if (!keeps_up(took) && (pace.skips_line() || keeps_up(pace.best()))) {
     set(pace, Kind::kUnknown);  // a lost packet may have delayed it
   } else if (!keeps_up(took)) {
     set(pace, Kind::kSlow);
@@ -58,9 +60,9 @@ void Paces::compare(Pace& confirmed, Pace& other, Time now) {
 
   other.rival = std::min(other.rival, confirmed.worst());
   if (other.skips_line() || !is_outpaced(now - other.since, confirmed.worst())) return;
-  if (is_contested(now) && keeps_up(now - other.since)) return;
+  if (has_both_kinds(now) && keeps_up(now - other.since)) return;
   if (slow_ == 0) slow_time_ = now - other.since;
-  if (!confirmed.is_fast() || !is_contested(now)) lead(confirmed, now);
+  if (!confirmed.is_fast() || !has_both_kinds(now)) lead(confirmed, now);
   set(other, Pace::Kind::kSlow);
   set(confirmed, Pace::Kind::kFast);
 }
@@ -114,7 +116,7 @@ void Paces::set(Pace& pace, Pace::Kind kind) {
 void Paces::forget(Pace& pace) {
   measured_ -= pace.is_measured;
   slow_ -= pace.is_slow();
-  fast_ -= pace.skips_line();
+  if (pace.skips_line() && --fast_ == 0) contested_until_ = Time::min();
   pace = {};
 }
 

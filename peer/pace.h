@@ -29,6 +29,8 @@ struct Pace {
   Duration best() const { return before_last == Duration{} ? last : std::min(last, before_last); }
 
   void on_started(ChunkIndex chunk, Time now);
+  // Begins to time the next chunk.
+  void restart(Time now);
   // Returns whether the chunk was under way.
   bool take(ChunkIndex chunk);
 
@@ -58,14 +60,15 @@ class Paces {
   std::uint32_t slow() const { return slow_; }
   // Whether any neighbour skips the line.
   bool has_fast() const { return fast_ > 0; }
-  // Then a neighbour that has not been measured is probably slow too.
-  bool are_most_slow() const { return 2 * slow_ >= measured_ && slow_ > 0; }
-  // Fast neighbours are being served, so slow ones get only a share of the uplink.
-  bool is_contested(Time now) const { return slow_ > 0 && now < contested_until_; }
+  // Most neighbours are slow, and fast ones are being served. So the slow ones get only a share of
+  // the uplink, and one that has not been measured is probably slow too. A few slow ones cost
+  // little, and among equals on a full uplink TCP makes a few look slow.
+  bool is_contested(Time now) const { return has_both_kinds(now) && 2 * slow_ >= measured_; }
   // The earliest time for the next send to a slow neighbour.
   Time slow_turn_at() const { return std::min(slow_turn_at_, contested_until_); }
 
  private:
+  bool has_both_kinds(Time now) const { return slow_ > 0 && now < contested_until_; }
   bool is_quick(Duration time, double ratio) const;
   bool is_outpaced(Duration time, Duration rival) const;
   bool keeps_up(Duration time) const;

@@ -180,9 +180,7 @@ UploadQueue::Space UploadQueue::space(Time now) const {
   std::uint32_t used = 0, trials = 0;
   for (const Slot& slot : slots_used_) {
     trials += slot.is_trial;
-    // Many fast neighbours would otherwise keep all slots from those that are not measured yet.
-    const Pace& pace = slot.client->pace;
-    used += !space.is_contested || !(pace.is_slow() || (pace.is_fast() && !paces_.are_most_slow()));
+    used += !space.is_contested || !slot.client->pace.is_slow();
   }
   space.has_slot = used < open_slots();
   space.has_trial_slot = untried_ > 0 && trials < trial_slots_;
@@ -197,7 +195,6 @@ bool UploadQueue::has_space_for(const UploadClient& client, const Space& space, 
   if (!space.is_contested || client.pace.is_fast() || client.priority == Priority::kBlocked)
     return space.has_slot;
   if (client.pace.is_slow()) return client.sends.empty() && now >= paces_.slow_turn_at();
-  if (!paces_.are_most_slow()) return space.has_slot;
   // One chunk tells whether it is slow too.
   const bool is_on_trial =
       !client.pace.under_way.empty() && now - client.pace.since < tuning_.contest_time;

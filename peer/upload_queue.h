@@ -10,8 +10,8 @@
 // have any chunk, those that do pass it on soonest by sending to few at a time.
 //
 // Neighbours that were never served may take a few trial slots at once, the newest first. While
-// fast neighbours are served, slow ones take no slot, share a small part of the uplink, and get
-// second copies.
+// fast neighbours are served among mostly slow ones, those take no slot, share a small part of the
+// uplink, and get second copies.
 #pragma once
 
 #include <algorithm>

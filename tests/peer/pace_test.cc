@@ -87,6 +87,35 @@ TEST_CASE("one lucky chunk makes nobody slow") {
   CHECK(!sender.paces.has_fast());
 }
 
+TEST_CASE("one late chunk makes nobody slow who has just kept up") {
+  Sender sender;
+  Pace third;
+  third.last = milliseconds(50);
+  sender.now += seconds(1);
+  for (int i = 0; i < 2; ++i) sender.send(milliseconds(50));
+
+  third.on_started(2, sender.now);
+  sender.paces.on_confirmed(third, 1, sender.now += seconds(1));
+  CHECK(!third.is_slow());
+  sender.paces.on_confirmed(third, 1, sender.now += milliseconds(900));
+  CHECK(third.is_slow());
+}
+
+TEST_CASE("slow neighbours yield only while they are the majority, and a fast one is there") {
+  Sender sender;
+  sender.now += seconds(1);
+  for (int i = 0; i < 2; ++i) sender.send(milliseconds(50));
+  REQUIRE(sender.paces.is_contested(sender.now));
+
+  Pace third;
+  sender.paces.set(third, Pace::Kind::kUnknown);
+  CHECK(!sender.paces.is_contested(sender.now));
+  sender.paces.forget(third);
+  CHECK(sender.paces.is_contested(sender.now));
+  sender.paces.forget(sender.quick);
+  CHECK(!sender.paces.is_contested(sender.now));
+}
+
 TEST_CASE("a slow neighbour that keeps up twice is fast") {
   Sender sender;
   sender.now += seconds(1);
