@@ -111,6 +111,9 @@ class Budget {
     bool is_outranked(Time now) const;
     // Whether one of those is about as urgent, or more.
     bool has_rival() const;
+    // An urgent claim has just taken the link. Until the queues have drained, the time of a chunk
+    // says nothing about a peer.
+    bool is_handing_over(Time now) const { return now < budget_.exclusive_until_; }
     // Chunks that all swarms have moved since the link was idle. They share one slow start.
     std::uint64_t host_transfers() const { return budget_.transfers_; }
     std::uint32_t load_of_others() const { return budget_.load_ - usage_.load; }

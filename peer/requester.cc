@@ -219,7 +219,7 @@ bool Requester::keeps_to_site(Time now) const {
 // lifts the limit.
 Requester::Avoidance Requester::avoidance(Time now) const {
   Avoidance found;
-  if (state_.neighbours.seeders() == 0) return found;
+  if (state_.neighbours.seeders() == 0 || claim_.is_handing_over(now)) return found;
   for (const auto& each : state_.neighbours.all()) {
     if (each->role != Role::kSeeder || each->best_interval == 0 || !may_ask(*each, now)) continue;
     // Our own uploads may have delayed its chunks, so its best time counts most.

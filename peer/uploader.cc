@@ -137,11 +137,13 @@ void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome out
 
 void Uploader::on_have(Neighbour& neighbour, const std::vector<ChunkIndex>& chunks, Time now) {
   Pace& pace = neighbour.uploads.pace;
+  if (neighbour.have.all()) return queue_.paces().forget(pace);
   std::uint64_t bytes = 0;
   for (const ChunkIndex chunk : chunks)
     if (pace.take(chunk) && !queue_.is_open(neighbour.uploads, chunk))
       bytes += state_.layout.length_of(chunk);
   if (bytes == 0) return;
+  if (claim_.is_handing_over(now)) return pace.restart(now);
 
   queue_.paces().on_confirmed(pace, static_cast<double>(bytes) / state_.layout.usual_length(), now);
   std::uint32_t flows = 1;
@@ -194,8 +196,9 @@ void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   queue_.set_extra_slots(state_.chunks_for_extras(ConnectionUse::kAcceptedExtra));
+  // What a swarm gains on a shared link, another may lose. Budget probes that link as a whole.
   queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
-  queue_.set_trial_slots(is_shared ? 0 : trial_slots());
+  queue_.set_trial_slots(trial_slots());
   update_rank();
   claim_.begin(rank_, now);
   if (is_shared)
@@ -296,7 +299,7 @@ std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
 }
 
 bool Uploader::has_room() const {
-  return is_source() && !claim_.is_shared() && (probe_.has_room() || outruns_neighbours());
+  return is_source() && ((probe_.has_room() && !claim_.is_shared()) || outruns_neighbours());
 }
 
 // Slow neighbours ask for little, so more slots would show no gain. But first copies pile up there.
@@ -309,10 +312,9 @@ bool Uploader::outruns_neighbours() const {
 std::size_t Uploader::places() const {
   const Tuning& tuning = state_.tuning;
   const std::size_t for_search =
-      is_source() && !claim_.is_shared()
-          ? std::max<std::size_t>(chunks_for_search(state_) / tuning.chunks_per_place,
-                                  queue_.whole_sends())
-          : 0;
+      is_source() ? std::max<std::size_t>(chunks_for_search(state_) / tuning.chunks_per_place,
+                                          queue_.whole_sends())
+                  : 0;
   const std::size_t most = std::max(tuning.most_places, tuning.max_neighbours);
   if (has_room()) return most;
   return std::min(tuning.max_neighbours + for_search + queue_.paces().slow(), most);

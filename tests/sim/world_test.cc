@@ -571,6 +571,18 @@ TEST_CASE("a fast latecomer does not wait behind slow hosts, however small the c
   }
 }
 
+TEST_CASE("fast hosts do not wait behind slow ones at a source of several contents") {
+  const Run one = run(small([](Scenario& s) {
+    s.contents = 3;
+    s.size_bytes = 3 * 170 * kMinChunkBytes;
+    s.up = s.down = 6e6;
+    s.slow = 0.85;
+    s.slow_rate = 1.25e5;
+    s.head_start = seconds(5);
+  }));
+  CHECK(one.report.healthy.max < 2 * 3 * 170 * kMinChunkBytes / 6e6);
+}
+
 TEST_CASE("the search notices a host that waits beside an idle source") {
   Scenario scenario = small([](Scenario& s) {
     s.peers = 40;

@@ -157,6 +157,10 @@ Scenario unequal_fleet(std::uint64_t seed, Random random) {
   if (s.size_bytes <= 128 * kMinChunkBytes)
     s.head_start += whole_us(3 * kMinChunkBytes / s.slow_rate);
   s.direct = random.chance(0.5);
+  if (s.peers <= 40 && random.chance(0.5)) {
+    s.contents = 2 + static_cast<std::uint32_t>(random.below(2));
+    s.head_start += whole_us(3 * s.contents * kMinChunkBytes / s.slow_rate);
+  }
   return s;
 }
 
@@ -318,7 +322,8 @@ Status check(const Scenario& scenario) {
 bool Scenario::is_calm() const {
   const bool has_faults = churn > 0 || liars > 0 || disk_faults > 0 || vanish > 0 || partition ||
                           seeders_leave || has_tracker_down || !events.empty();
-  const bool has_other_limits = racks > 1 || disk > 0 || parts > 0 || content_count() > 1 ||
+  const bool has_other_limits = racks > 1 || disk > 0 || parts > 0 || late_bytes > 0 ||
+                                background > 0 || smallest_bytes > 0 || gather ||
                                 seeder_connections != kDefaultSeederConnections;
   return !has_faults && !has_other_limits && seeders == 1 && !origin;
 }

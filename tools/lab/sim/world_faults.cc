@@ -1,6 +1,7 @@
 // What goes wrong, by plan; and the caps that nothing may grow past.
 #include <algorithm>
 #include <cmath>
+#include <span>
 
 #include "absl/strings/str_cat.h"
 #include "tools/lab/sim/world.h"
@@ -98,7 +99,12 @@ void World::collect(Core& core) {
   duplicate_bytes_ += stats.duplicate_bytes;
 }
 
-double World::source_sent() const { return sessions_.back().report.sent_bytes; }
+double World::source_sent() const {
+  double sent = 0;
+  for (const Session& each : std::span(sessions_).last(scenario_.content_count()))
+    sent += each.report.sent_bytes;
+  return sent;
+}
 
 // Nobody waits beside an idle source: a host's downlink and the source's uplink must not both have
 // had room for several copies. A host may need a turn or two to get a place.
