@@ -36,6 +36,7 @@ void Advertiser::on_verified(ChunkIndex chunk, Time now) {
     chunk_time_ += (gap - chunk_time_) / kChunkTimeSmoothing;
   }
   last_verified_ = now;
+  if (batch_.empty()) batch_since_ = now;
   batch_.push_back(chunk);
 }
 
@@ -82,9 +83,11 @@ void Advertiser::flush(Time now) {
     if (!neighbour->ready) continue;
     const bool lacks =
         std::ranges::any_of(batch_, [&](ChunkIndex chunk) { return !neighbour->have.test(chunk); });
-    // The sender of a chunk measures this host by its Have; see Paces.
-    const bool has_sent = neighbour->delivered_at > neighbour->told_at &&
-                          now - neighbour->told_at >= state_.tuning.min_slow_time / 4;
+    // The sender of a chunk measures this host by its Have; see Paces. If it sends quickly, the
+    // Have can go with the next request.
+    const bool has_sent = neighbour->delivered_at >= batch_since_ &&
+                          (neighbour->asks.empty() ||
+                           neighbour->interval >= to_seconds(state_.tuning.min_slow_time / 4));
     if (lacks || has_sent || state_.completed || untold.size() >= kMaxUntold) tell(*neighbour, now);
   }
   batch_.clear();

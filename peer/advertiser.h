@@ -33,7 +33,7 @@ class Advertiser {
   SwarmState& state_;
   const Uploader& uploader_;
   std::vector<ChunkIndex> batch_;
-  Time flush_at_ = Time::min();
+  Time batch_since_{}, flush_at_ = Time::min();
   Duration chunk_time_{0};  // between two verified chunks, smoothed
   Time last_verified_ = Time::min();
   std::uint32_t checked_load_ = 0;

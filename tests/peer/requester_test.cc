@@ -159,3 +159,14 @@ TEST_CASE("Requester: only a download that prefers order fills an early gap befo
   }
   CHECK((config.prefers_order ? filled > 50 && filled < 90 : filled == 0));
 }
+
+TEST_CASE_METHOD(OneDownload,
+                 "Advertiser: a chunk's sender hears of it, also just after a request") {
+  Neighbour& seeder = content.join(1, Bitfield(100, true));
+  const Time now = Time{} + std::chrono::seconds(1);
+  seeder.delivered_at = now;
+  content.advertiser.on_verified(7, now);
+  content.advertiser.tell(seeder, now);
+  content.advertiser.update(now);
+  CHECK(content.sent_to<Have>(seeder).back().chunks == std::vector<ChunkIndex>{7});
+}
