@@ -33,7 +33,8 @@ void UplinkProbe::on_sent(const Observation& seen, Time now) {
 
 void UplinkProbe::end_round(double rate, double flows) {
   const bool has_more_flows = last_flows_ > 0 && flows >= tuning_.uplink_gain * last_flows_;
-  if (has_more_flows) has_gained_ = rate >= tuning_.uplink_gain * best_rate_;
+  // The best round alone was too lucky to beat, and the last may have been a stall.
+  if (has_more_flows) has_gained_ = rate >= tuning_.uplink_gain * (best_rate_ + last_rate_) / 2;
   if (has_more_flows && has_gained_) {
     proven_slots_ = slots_;
   } else if (has_more_flows) {
