@@ -172,8 +172,8 @@ void Requester::ask_ready_seeder(Time now) {
   for (const auto& each : neighbours.all()) {
     if (each->role != Role::kSeeder || !each->asks.empty()) continue;
     if (each->load > 0 && now - each->last_gain < 2 * tuning_.contest_time) continue;
-    if (may_ask(*each, now) && pick(*each) == kAnyChunk && claim_.acquire(each->peer, now))
-      return request(*each, kAnyChunk, now);
+    const auto chunk = may_ask(*each, now) ? pick(*each) : std::nullopt;
+    if (chunk && claim_.acquire(each->peer, now)) return request(*each, *chunk, now);
   }
 }
 

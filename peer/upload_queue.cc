@@ -215,10 +215,11 @@ UploadQueue::Choice UploadQueue::next_client(Time now) const {
   // Two chunks to one neighbour share its connection: they fill no more of our uplink than one.
   // Slow neighbours get turns in proportion to their speed, which soon corrects a wrong verdict.
   const auto rank = [&](const UploadClient& client) {
+    const bool is_untried = client.turn == 0 && trial_slots_ > 0;
     return std::tuple(
         client.sends.size(), is_fair ? Priority::kNormal : client.priority,
         free.is_contested && client.pace.is_slow() ? client.pace.best() * client.got : Duration{},
-        client.has(), client.turn);
+        is_untried ? 0 : client.has(), client.turn);
   };
 
   UploadClient *best = nullptr, *newest = nullptr;

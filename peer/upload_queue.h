@@ -9,7 +9,8 @@
 // It begins with few slots, and opens one more for each few chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
 //
-// Neighbours that were never served may take a few trial slots at once, the newest first. While
+// Neighbours that were never served may take a few trial slots at once, the newest first, and
+// count as having no chunks. While
 // fast neighbours are served among mostly slow ones, those take no slot, share a small part of the
 // uplink, and get second copies.
 #pragma once

@@ -571,6 +571,21 @@ TEST_CASE("a fast latecomer does not wait behind slow hosts, however small the c
   }
 }
 
+TEST_CASE("fast hosts that the source has refused catch up once it has room") {
+  const std::uint64_t seed = GENERATE(1, 1229);
+  const Run one = run(small([&](Scenario& s) {
+    s.seed = seed;
+    s.peers = 74;
+    s.size_bytes = 82 * kMinChunkBytes;
+    s.up = s.down = 703830;
+    s.slow = 0.828;
+    s.slow_rate = 38830;
+    s.head_start = seconds(5);
+    s.direct = false;
+  }));
+  CHECK(one.report.healthy.max < 7 * 82 * kMinChunkBytes / 703830.0);
+}
+
 TEST_CASE("fast hosts do not wait behind slow ones at a source of several contents") {
   const Run one = run(small([](Scenario& s) {
     s.contents = 3;
