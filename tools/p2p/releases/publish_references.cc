@@ -45,7 +45,8 @@ Link NameReferences::link_of(const ContentId& content) const {
 }
 
 Status NameReferences::replicate(const Seeding& seeding, const ListChange& change) {
-  P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding));
+  P2P_ASSIGN(const auto manifest, seeding.run->manifest());
+  P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding, manifest.get()));
   order.owner = rules_.owner_of(rules_.next_number());
   order.owner_key = owner_key_;
 

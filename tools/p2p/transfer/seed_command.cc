@@ -455,10 +455,9 @@ Result<Seeding> start_seeding(SeedOptions options) {
   return seeding;
 }
 
-Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
+Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding, const Manifest* manifest) {
   const Link& link = seeding.run->seeded().link;
-  P2P_ASSIGN(const auto manifest, seeding.run->manifest());
-  if (manifest)
+  if (manifest != nullptr)
     warn_of_private_replicas(*manifest, link.content);
   else
     net::log_warn("cannot check for private files, since the agent has not sent the file list");

@@ -38,8 +38,8 @@ Status prepare_seed(SeedOptions& options);
 // peers can fetch the content.
 Result<Seeding> start_seeding(SeedOptions options);
 
-// For --copies. The caller stops the run after its last request.
-Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding);
+// For --copies. The caller stops the run after its last request. `manifest`: of the run.
+Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding, const Manifest* manifest);
 struct CopiesOutcome {
   Result<nlohmann::json> done = Error{};
   std::uint64_t bytes = 0;  // of one replica, if a planner has reported them

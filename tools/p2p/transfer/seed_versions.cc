@@ -124,10 +124,13 @@ bool may_be_source(const std::string& source, const std::filesystem::path& path,
 }
 
 // The folder of a disk that is not mounted must not displace a real version.
-Status check_has_data(const Seeding& seeding) {
-  P2P_ASSIGN(const auto manifest, seeding.run->manifest());
+Status check_has_data(const Manifest* manifest) {
+  if (manifest == nullptr)
+    return unreachable_error(
+        "--keep cannot check that this version has data, since the agent has not sent the file "
+        "list; run the command again");
   const auto has_data = [](const Entry& entry) { return entry.size_bytes > 0; };
-  if (!manifest || std::ranges::any_of(manifest->entries, has_data)) return {};
+  if (std::ranges::any_of(manifest->entries, has_data)) return {};
   return usage_error(manifest->name,
                      " is empty, so --keep withdraws nothing for it; check that its disk is "
                      "mounted, or seed it without --keep");
@@ -151,8 +154,9 @@ Status check_agent_can_keep(const SeedOptions& options, const client::Client& ag
 
 Status replicate_version(const Seeding& seeding) {
   const SeedOptions& options = seeding.options;
-  if (options.keep) P2P_TRY(check_has_data(seeding));
-  P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding));
+  P2P_ASSIGN(const auto manifest, seeding.run->manifest());
+  if (options.keep) P2P_TRY(check_has_data(manifest.get()));
+  P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding, manifest.get()));
   const bool has_versions = !options.piped && check_knows_series(seeding.run->agent());
   if (has_versions) P2P_SET(order.series, series_of(options, order));
 
