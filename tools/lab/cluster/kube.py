@@ -17,7 +17,7 @@ import sys
 import time
 
 from tests.kit.checkout import ROOT, python_command
-from tools.lab.cluster.kube_cluster import PROGRAMS, Cluster
+from tools.lab.cluster.kube_cluster import NODES, PROGRAMS, Cluster
 from tools.lab.cluster.kube_control import search_path
 from tools.lab.cluster.kube_steps import IMAGE, STEPS, KubernetesLab
 from tools.lab.cluster.testbed import Failed, executable, run_lab
@@ -57,7 +57,7 @@ def run(options: argparse.Namespace) -> int:
     path = search_path(options.programs.resolve(), PROGRAMS)
     image = options.image or build_image(options)
     failed = False
-    with Cluster(path, options.ipv6, LOGS) as cluster:
+    with Cluster(path, options.ipv6, LOGS, options.containerd_2.resolve(), options.containerd_2_on) as cluster:
         print("STEP      SECONDS  RESULT", flush=True)
         lab = KubernetesLab(cluster, image)
         for step in [KubernetesLab.boot, *(STEPS[name] for name in options.steps or ([] if options.hold else STEPS))]:
@@ -88,6 +88,10 @@ def main() -> int:
     parser.add_argument("--hold", action="store_true", help="keep the cluster up after the named steps, if any, and print how to use it")
     parser.add_argument("--ipv6", action="store_true", help="give nodes, pods and Services IPv6 addresses")
     parser.add_argument("--programs", type=pathlib.Path, default=ROOT / "build/lab/kubernetes", help="where Kubernetes, Helm and etcd are installed")
+    parser.add_argument("--containerd-2", type=pathlib.Path, default=ROOT / "build/lab/containerd-2/bin", metavar="FOLDER",
+                        help="where containerd 2, its shim and its ctr are")
+    parser.add_argument("--containerd-2-on", choices=NODES, default="n2",
+                        help="the node with containerd 2, by default n2; only on n1 must the chart change config.toml")
     options = parser.parse_args()
     if unknown := set(options.steps) - set(STEPS):
         parser.error(f"there is no step {', '.join(sorted(unknown))}")

@@ -1,4 +1,4 @@
-"""A Kubernetes cluster in namespaces: a control plane, two nodes with containerd, and two registries with TLS.
+"""A Kubernetes cluster in namespaces: a control plane, a node with containerd 1, one with containerd 2, and two registries with TLS.
 
 registry.example is open; private.example has the same images, and requires LOGIN. dnsmasq stands in for CoreDNS, and a script for systemctl.
 """
@@ -13,21 +13,34 @@ import time
 
 from tools.lab.cluster import host, network
 from tools.lab.cluster.kube_control import CONTROL, ControlPlane
+from tools.lab.cluster.kube_disk import Disk
 from tools.lab.cluster.testbed import STOP_SIGNALS, Command
 
 HERE = pathlib.Path(__file__).resolve().parent
 NODES, REGISTRIES = ("n1", "n2"), ("registry", "private")
 LOGIN = ("user", "secret")
 CNI_FOLDER = "/usr/lib/cni"
-PROGRAMS = ("containerd", "dnsmasq", "docker-registry", "htpasswd", "iptables", "kube-proxy", "kubelet", "runc", "skopeo", f"{CNI_FOLDER}/bridge")
-CONTAINERD_CONFIG = f"""version = 2
+PROGRAMS = ("containerd", "dnsmasq", "docker-registry", "htpasswd", "iptables", "kube-proxy", "kubelet", "mkfs.ext4", "runc", "skopeo",
+            f"{CNI_FOLDER}/bridge")
+CONTAINERD_2_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
+CONTAINERD_1_CONFIG = f"""version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "registry.example/pause:1"
   restrict_oom_score_adj = true # the lab may lack CAP_SYS_RESOURCE
 [plugins."io.containerd.grpc.v1.cri".cni]
   bin_dir = "{CNI_FOLDER}"
 """
-CONFIG_PATH = '[plugins."io.containerd.grpc.v1.cri".registry]\n  config_path = "/etc/containerd/certs.d"\n'
+CONTAINERD_2_CONFIG = f"""version = 3
+[plugins."io.containerd.cri.v1.images".pinned_images]
+  sandbox = "registry.example/pause:1"
+[plugins."io.containerd.cri.v1.runtime"]
+  restrict_oom_score_adj = true # the lab may lack CAP_SYS_RESOURCE
+[plugins."io.containerd.cri.v1.runtime".cni]
+  bin_dirs = ["{CNI_FOLDER}"]
+"""
+CONFIG_PATH = '[plugins."{plugin}".registry]\n  config_path = "/etc/containerd/certs.d"\n'
+# In percent of a node's disk. The first two are the defaults of the kubelet's image collector, and the last is that of managed clusters.
+COLLECT_FROM, COLLECT_TO, DISK_PRESSURE_FROM = 85, 80, 90
 SYSTEMCTL = """#!/bin/sh
 [ "$*" = 'restart containerd' ] || exit 0
 echo restart >>/var/log/restarts
@@ -62,7 +75,12 @@ def parent_cgroups() -> list[pathlib.Path]:
 class Cluster(ControlPlane):
     """n1 has a zone label, and its containerd has no config_path. n2 has a taint, no zone label, and a config_path."""
 
-    def __init__(self, path: str, ipv6: bool, logs: pathlib.Path) -> None:
+    def __init__(self, path: str, ipv6: bool, logs: pathlib.Path, containerd_2: pathlib.Path, containerd_2_node: str) -> None:
+        """That node runs the programs in the folder `containerd_2`, and the other one the machine's containerd."""
+        if lacking := [name for name in CONTAINERD_2_PROGRAMS if not (containerd_2 / name).is_file()]:
+            raise network.CannotRun(f"it needs {', '.join(lacking)} of containerd 2 in {containerd_2}; `./dev lab kubernetes` installs them")
+        self._containerd_2, self.containerd_2_node = containerd_2, containerd_2_node
+        self.disks: dict[str, Disk] = {}
         self._parent_cgroups = parent_cgroups()
         for parent in self._parent_cgroups:
             host.remove_dead_cgroups(parent)
@@ -140,12 +158,18 @@ exec nsenter --net=/run/netns/{self.network.namespace(CONTROL)} unshare --mount 
 
     def _install_node(self, node: str) -> None:
         folder = self.folder / node
-        for name in ("etc", "work", "var/lib", "var/tmp"):
+        self.disks[node] = Disk(folder)
+        for name in ("etc", "sbin", "work", "var/lib", "var/tmp"):
             (folder / name).mkdir(parents=True)
         (folder / "var/run").symlink_to("/run")
+        config, plugin = CONTAINERD_1_CONFIG, "io.containerd.grpc.v1.cri"
+        if node == self.containerd_2_node:
+            config, plugin = CONTAINERD_2_CONFIG, "io.containerd.cri.v1.images"
+            for name in CONTAINERD_2_PROGRAMS:
+                (folder / "sbin" / name).symlink_to(self._containerd_2 / name)  # that folder is first in the node's PATH
         cni = {"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "isDefaultGateway": True,
                "ipam": {"type": "host-local", "subnet": self.pod_range(node)}}
-        files = {"first-boot/containerd/config.toml": CONTAINERD_CONFIG + (CONFIG_PATH if node == "n2" else ""),
+        files = {"first-boot/containerd/config.toml": config + (CONFIG_PATH.format(plugin=plugin) if node == "n2" else ""),
                  "first-boot/cni/net.d/pods.conf": json.dumps(cni), "first-boot/hosts": f"127.0.0.1 localhost {node}\n",
                  "first-boot/resolv.conf": f"nameserver {self.address(CONTROL)}\n",
                  "first-boot/ssl/certs/ca-certificates.crt": self.certificate.read_text(), "sbin/systemctl": SYSTEMCTL, "var/log/restarts": ""}
@@ -158,9 +182,10 @@ exec nsenter --net=/run/netns/{self.network.namespace(CONTROL)} unshare --mount 
             "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "clusterDomain": "cluster.local",
             "clusterDNS": [self.address(CONTROL)], "syncFrequency": "10s", "volumePluginDir": "/var/lib/plugins",
             "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}}, "authorization": {"mode": "AlwaysAllow"},
-            # The machine's memory, disk and limits are not the kubelet's to manage.
-            "cgroupsPerQOS": False, "enforceNodeAllocatable": [], "failCgroupV1": False, "failSwapOn": False, "imageGCHighThresholdPercent": 100,
-            "evictionHard": {"memory.available": "0%"}, "oomScoreAdj": score, "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1]})
+            # The machine's memory and limits are not the kubelet's to manage.
+            "cgroupsPerQOS": False, "enforceNodeAllocatable": [], "failCgroupV1": False, "failSwapOn": False,
+            "evictionHard": {"memory.available": "0%", "nodefs.available": f"{100 - DISK_PRESSURE_FROM}%"},
+            "oomScoreAdj": score, "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1]})
         self.write_json(f"{node}/kube-proxy.json", {
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "oomScoreAdj": score,
             "clientConnection": {"kubeconfig": self._environment["KUBECONFIG"]}, "clusterCIDR": "fd00:78::/48" if self.ipv6 else "10.78.0.0/16",

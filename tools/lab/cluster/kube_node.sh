@@ -4,7 +4,7 @@
 #   kube_node.sh FOLDER NAME CGROUP...
 #
 # A kubelet sets global sysctls and manages cgroups. This node gets private copies of those sysctls, and sees only its own cgroups.
-# The machine's root file system is read-only here; /etc and /var are in FOLDER, and survive a reboot of the node.
+# The machine's root file system is read-only here; /etc and /var are in FOLDER, which is the node's disk, and survive a reboot of the node.
 set -euo pipefail
 folder=$1 name=$2
 shift 2
@@ -73,5 +73,6 @@ while :; do
 done &
 until [[ -S /run/containerd/containerd.sock ]]; do sleep 0.2; done
 kube-proxy --config kube-proxy.json &
-kubelet --config kubelet.json --kubeconfig "$KUBECONFIG" --node-ip "$NODE_IP" &
+# With any minimum age, the collector would spare an image in the round that first sees it. In kubelet.json, 0 means the default.
+kubelet --config kubelet.json --kubeconfig "$KUBECONFIG" --node-ip "$NODE_IP" --minimum-image-ttl-duration 0 &
 wait

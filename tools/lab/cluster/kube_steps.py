@@ -39,6 +39,7 @@ class KubernetesLab:
         self.cluster = cluster
         self.image = Image.read(archive)
         self.installed = False
+        self._values: tuple[str, ...] = ()  # of the last need_chart()
         self.layers: dict[str, Layer] = {}  # the layer with random data of each test image
         self.untouched: dict[str, str] = {}  # containerd_files() before any installation
         self._serial = 0
@@ -50,9 +51,11 @@ class KubernetesLab:
             self.push(self.idle_image(), name)
         self.cluster.start_kubernetes()
         self.untouched = self.containerd_files()
-        info = self.cluster.get("node/n1")["status"]["nodeInfo"]
+        infos = {node: self.cluster.get(f"node/{node}")["status"]["nodeInfo"] for node in NODES}
+        runtimes = {node: info["containerRuntimeVersion"].replace("://", " ") for node, info in infos.items()}
+        check(runtimes[self.cluster.containerd_2_node].startswith(("containerd 2.", "containerd v2.")), f"the nodes run {runtimes}")
         helm = self.cluster.on(CONTROL, "helm", "version", "--template={{.Version}}")
-        return f"Kubernetes {info['kubeletVersion']}, {info['containerRuntimeVersion']}, Helm {helm}"
+        return f"Kubernetes {infos['n1']['kubeletVersion']}, {', '.join(f'{runtimes[node]} on {node}' for node in NODES)}, Helm {helm}"
 
     def unique(self, name: str) -> str:
         self._serial += 1
@@ -109,10 +112,12 @@ class KubernetesLab:
         """Returns stdout and stderr."""
         return self.cluster.on(CONTROL, "sh", "-c", 'exec "$@" 2>&1', "sh", "helm", command, "p2p", *flags, "--namespace=p2p")
 
-    def need_chart(self) -> None:
-        if not self.installed:
-            self.helm("install", str(CHART), "--create-namespace", f"--set=image={IMAGE}", "--set=store.keepOnUninstall=false")
-            self.installed = True
+    def need_chart(self, *values: str) -> None:
+        """Steps that ask for the same values also inherit each other's upgrades."""
+        if not self.installed or values != self._values:
+            flags = (f"--set={value}" for value in (f"image={IMAGE}", "store.keepOnUninstall=false", *values))
+            self.helm("upgrade" if self.installed else "install", str(CHART), "--create-namespace", *flags)
+            self.installed, self._values = True, values
             self.await_rollout()
 
     def upgrade(self, *values: str) -> None:
