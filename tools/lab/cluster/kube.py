@@ -17,13 +17,15 @@ import sys
 import time
 
 from tests.kit.checkout import ROOT, python_command
+from tools.lab.cluster import kube_disk_steps, kube_outage_steps, kube_steps
 from tools.lab.cluster.kube_cluster import NODES, PROGRAMS, Cluster
 from tools.lab.cluster.kube_control import search_path
-from tools.lab.cluster.kube_steps import IMAGE, STEPS, KubernetesLab
+from tools.lab.cluster.kube_steps import IMAGE, KubernetesLab
 from tools.lab.cluster.testbed import Failed, executable, run_lab
 
 LOGS = ROOT / "build/lab/kubernetes-logs"
 DOOR = ROOT / "build/lab/on"
+STEPS = {**kube_steps.STEPS, **kube_outage_steps.STEPS, **kube_disk_steps.STEPS}
 
 
 def build_image(options: argparse.Namespace) -> pathlib.Path:

@@ -276,6 +276,12 @@ def claims(lab: KubernetesLab) -> str:
     def start(*names: str) -> None:
         lab.apply("".join(json.dumps({**pod, "metadata": {"name": name}}) for name in names), namespace)
 
+    def await_version_label() -> str:
+        version = (cluster.folder / "n2/var/lib/p2p/claims/llama").resolve().name[:12]
+        wanted = {"p2p-model/llama": "ready", "p2p-model/llama.version": version}
+        cluster.wait_for(f"the labels {wanted}", lambda: wanted.items() <= cluster.get("node/n2")["metadata"]["labels"].items())
+        return version
+
     (first, first_sum), (second, second_sum) = lab.new_model(copies=2), lab.new_model()
     serve("p2p://" + "A" * 43)
     start(*"abc")
@@ -288,7 +294,8 @@ def claims(lab: KubernetesLab) -> str:
     inodes |= {int(cluster.kubectl(namespace, "exec", name, "--", "stat", "-c%i", "/model/weights")) for name in "abc"}
     check(len(inodes) == 1, f"the store and the pods have {len(inodes)} copies")
     check("Read-only" in cluster.kubectl(namespace, "exec", "a", "--", "sh", "-c", "touch /model/new 2>&1; true"), "the mount is writable")
-    cluster.kubectl("wait", "node/n2", WAIT, "--for=jsonpath={.metadata.labels.p2p-model/llama}=ready")
+    first_version = await_version_label()
+    check("p2p-model/llama.version" not in cluster.get("node/n1")["metadata"]["labels"], "a node without the model has a version of it")
     weights = root / "claims/llama/weights"
     before = weights.stat()
     with open(weights, "r+b") as file:
@@ -307,6 +314,7 @@ def claims(lab: KubernetesLab) -> str:
     cluster.kubectl(namespace, "delete", "persistentvolumeclaim/llama", WAIT)
     start("d")
     lab.check_weights(namespace, "d", "/model", second_sum)
+    check(await_version_label() != first_version, "the label has the old version")
     unused = root / "claims/.versions/unused"
     unused.mkdir()
     os.chown(unused, 10001, 10001)
@@ -321,7 +329,7 @@ def claims(lab: KubernetesLab) -> str:
     check('"pinned":true' not in lab.on_agent("n2", "p2p", "list", "--json"), "a pin is left")
     check("llama" not in cluster.kubectl("get", "nodes,persistentvolumes", "--show-labels"), "a label or a volume is left")
     return ("the pods waited, shared the store's inode, got a repair, and kept their version through an update, a new volume, a new claim "
-            "and a restart; unused versions were deleted")
+            "and a restart; the node's label followed the version; unused versions were deleted")
 
 
 def taint(lab: KubernetesLab) -> str:
