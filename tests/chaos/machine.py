@@ -18,6 +18,8 @@ from tests.kit.releases import LAST_RELEASE
 NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
 FUSE_PROBE = "import sys; from tests.kit import fuse; sys.exit(fuse.what_is_missing())"
+VETH_PROBE = "PATH=$PATH:/usr/sbin:/sbin ip link add type veth"
+IPV6_PROBE = "import socket, sys; sys.tracebacklimit = 0; socket.socket(socket.AF_INET6).bind(('::1', 0))"
 
 
 def why_not(*command):
@@ -46,6 +48,8 @@ class Machine:
         self._abilities = {
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
             "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, *python_command("-c", FUSE_PROBE))),
+            "veth": self._supports("lost addresses", no_namespaces or why_not(*self._prefix, "sh", "-c", VETH_PROBE)),
+            "ipv6": self._supports("IPv6 addresses", why_not(*self._prefix, *python_command("-c", IPV6_PROBE))),
             "faketime": self._faketime(tested),
             "binaries": {"tested": tested, **self._released()},
         }

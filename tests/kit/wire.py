@@ -21,15 +21,16 @@ def shut_down(*sockets):
 class Relay:
     """A TCP relay in front of a loopback port. `sent` counts the bytes that it has passed from there to its clients."""
 
-    def __init__(self, target_port):
+    def __init__(self, target_port, ip="127.0.0.1"):
         self.sent = 0
         self.first_data_time = None  # when `sent` exceeded what handshakes and headers take
         self._target_port = target_port
         self._limit = math.inf
         self._clients = set()
         self._changed = threading.Condition()
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        self._listener = socket.create_server((ip, 0), family=socket.AF_INET6 if ":" in ip else socket.AF_INET)
+        self.ip, self.port = ip, self._listener.getsockname()[1]
+        self.address = f"[{ip}]:{self.port}" if ":" in ip else f"{ip}:{self.port}"
         threading.Thread(target=self._accept, daemon=True).start()
 
     def hold_at(self, count):
