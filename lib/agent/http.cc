@@ -232,7 +232,8 @@ std::string Http::metrics_text() const {
                 agent_.limits().max_bytes);
   if (const engine::StoreSpace space = agent_.space(); space.free_bytes != UINT64_MAX) {
     metrics.gauge("p2p_agent_disk_free_bytes", "Free space on the store's disk.", space.free_bytes);
-    metrics.gauge("p2p_agent_disk_reserve_bytes", "Space that --min-free tries to keep free.",
+    metrics.gauge("p2p_agent_disk_reserve_bytes",
+                  "Space that --min-free tries to keep free, less --min-size.",
                   space.reserve_bytes);
   }
   if (!agent_.network().config().cluster_keys.empty())

@@ -249,7 +249,7 @@ void check_disk(const LocalEngine& engine, const DoctorRequest& request, const a
   engine.loop().work(
       folder, net::Loop::Job::kShort,
       [facts, folder, limits] {
-        facts->reserve_bytes = limits.min_free.bytes_on(probe_disk(folder, *facts));
+        facts->reserve_bytes = limits.expected_free(probe_disk(folder, *facts));
       },
       [facts, bytes, present, tell,
        findings = bytes ? Findings() : judge_contents(engine)]() mutable {

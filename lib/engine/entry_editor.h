@@ -66,6 +66,7 @@ class EntryEditor {
   // Who uses it. A request makes an unknown record valid. Returns whether the pin is new.
   bool on_request(bool pins);
   void touch(std::optional<std::int64_t> now);
+  void set_runs_until(std::int64_t time) { record().runs_until = time; }
   // Takes the secret and the addresses of `other`.
   void set_access(const EntryRecord& other);
   void pin(const std::string& owner, std::uint64_t release) { record().pins[owner] = release; }

@@ -769,6 +769,14 @@ void LocalEngine::set_limits(const CacheLimits& limits) {
   tidy();
 }
 
+void LocalEngine::mark_used(const std::vector<ContentId>& ids) {
+  if (!stopping()) evictor_->mark_used(ids);
+}
+
+void LocalEngine::set_running(const std::vector<ContentId>& ids, bool has_pressure) {
+  if (!stopping()) evictor_->set_running(ids, has_pressure);
+}
+
 void LocalEngine::tick() {
   ++ticks_;
   network_->tick();

@@ -133,6 +133,9 @@ class LocalEngine : public Engine {
   // The store's size as `du` counts it.
   std::uint64_t disk_bytes() const;
   void set_limits(const CacheLimits& limits);
+  // See Evictor.
+  void mark_used(const std::vector<ContentId>& ids);
+  void set_running(const std::vector<ContentId>& ids, bool has_pressure);
   void remove_unused(std::function<void(std::uint64_t bytes)> done);
   void make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
                            std::function<void(bool)> done);

@@ -152,6 +152,23 @@ TEST_CASE(
   CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(5), id(4)});
 }
 
+TEST_CASE("the newest entries within the exempt share stay in spite of the reserve") {
+  std::vector<Kept> all = {kept(1, 10, 4000), kept(2, 10, 3000), kept(3, 10, 2000), kept(4, 10, 0)};
+  CHECK(to_restore_reserve(all, 1000, 10, 30) == std::vector{id(1)});
+  CHECK(to_restore_reserve(all, 1000, 10, 29) == std::vector{id(1), id(2)});
+  CHECK(to_restore_reserve(all, 5, 0, 10) == std::vector{id(1)});
+}
+
+TEST_CASE("a running image outlasts the reserve and all others, but not a full disk") {
+  std::vector<Kept> all = {kept(1, 20, 0), kept(2, 10, 3000), kept(3, 10, 0)};
+  all[0].is_running = true;
+  CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(2), id(3)});
+  CHECK(to_restore_reserve(all, 1000, 0, 30) == std::vector{id(2)});
+  CHECK(to_remove(all, {25, 0, 0}) == std::vector{id(2), id(3)});
+  CHECK(to_free_disk(all, 20) == std::vector{id(2), id(3)});
+  CHECK(to_free_disk(all, 21) == std::vector{id(2), id(3), id(1)});
+}
+
 TEST_CASE("the overhead evicts only superseded versions without a reference") {
   std::vector<Kept> all;
   for (std::uint8_t number = 0; number < 6; ++number) {

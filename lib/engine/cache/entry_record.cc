@@ -74,7 +74,7 @@ void record_fields(auto&& f, EntryRecord& r) {
   f("limits", r.detached_limits, Presence::kSparse);
   parts_field(f, "detached_parts", r.detached_parts);
   P2P_KEYS(kRequired, has_link_secret, trackers, seeders, members, name, bytes, added, last_used);
-  P2P_KEYS(kSparse, hole_bytes, verified_at, used_at, spare_paths);
+  P2P_KEYS(kSparse, hole_bytes, verified_at, used_at, runs_until, spare_paths);
   pin_fields(f, r);
   const auto secret = Secret::parse(psk);
   if (version != kVersion || !secret) reject_record();

@@ -90,6 +90,7 @@ struct EntryRecord {
   // By the store's own clock (engine/cache/cache.h). Older versions do not write it.
   std::optional<std::int64_t> used_at;
   std::int64_t verified_at = 0;  // when all its data was last hashed, by the same clock
+  std::int64_t runs_until = 0;   // by the same clock: it is a part of an image that a pod runs
   EntryKind kind;
   // Other paths that were seeded with this content. The first takes over when `kind` has no data.
   std::vector<SeededPath> spare_paths;

@@ -100,7 +100,7 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
 void Evictor::start() {
   measure_common_files();
   if (!needs_lower_reserve()) return;
-  limits_.min_free.ceiling = least_free(*free_bytes());
+  limits_.min_free.ceiling = least_free(disk()->free_bytes);
   net::log_info("keeping only ", format_bytes(limits_.min_free.ceiling),
                 " of the disk free while the store has unused contents of an earlier "
                 "version; set --min-free to change that");
@@ -129,10 +129,66 @@ void Evictor::set_limits(const CacheLimits& limits) {
   limits_.min_free.ceiling = ceiling;
 }
 
+void Evictor::mark_used(const std::vector<ContentId>& ids) {
+  Time turn = net::Loop::now();
+  const std::int64_t now = cache_.clock().seconds(turn);
+  for (const ContentId& id : ids)
+    if (Transfer* const transfer = contents_.get(id)) {
+      transfer->edit().touch(now);
+      transfer->edit().set_touched(turn += Duration(1));
+    }
+}
+
+// Each change rewrites a record, so a mark is renewed only after half of its time.
+void Evictor::set_running(const std::vector<ContentId>& ids, bool has_pressure) {
+  const std::int64_t now = cache_.clock().seconds(net::Loop::now());
+  pressure_until_ = has_pressure ? now + kRunningSeconds : 0;
+
+  const std::set<ContentId> running(ids.begin(), ids.end());
+  std::vector<ContentId> ended;
+  bool has_changed = false;
+  for (const auto& [id, transfer] : contents_.all()) {
+    const std::int64_t until = transfer->entry().record.runs_until;
+    if (running.contains(id) ? until > now + kRunningSeconds / 2 : until == 0) continue;
+    has_changed = true;
+    transfer->edit().set_runs_until(running.contains(id) ? now + kRunningSeconds : 0);
+    if (!running.contains(id)) ended.push_back(id);
+  }
+  mark_used(ended);
+  if (!has_changed) return;
+
+  Time turn = net::Loop::now();
+  for (const ContentId& id : ids)
+    if (Transfer* const transfer = contents_.get(id))
+      transfer->edit().set_touched(turn += Duration(1));
+}
+
+bool Evictor::is_running(const CacheEntry& entry) const {
+  return entry.record.runs_until > cache_.clock().seconds(net::Loop::now());
+}
+
+// The mirror can pass such a blob through, and its client stores a copy of its own.
+bool Evictor::is_pull(const CacheEntry& entry) const {
+  const StoredBlob* const blob = entry.record.blob();
+  const Transfer* const transfer = contents_.get(entry.record.content);
+  return blob != nullptr && (blob->kind == BlobKind::kOpen || blob->kind == BlobKind::kClosed) &&
+         !entry.record.is_pinned() && (transfer == nullptr || !transfer->is_replica());
+}
+
+std::uint64_t Evictor::critical_bytes(const DiskSpace& disk) const {
+  const bool has_pressure = pressure_until_ > cache_.clock().seconds(net::Loop::now());
+  return std::max(limits_.critical_free.bytes_on(disk.total_bytes),
+                  has_pressure ? least_free(limits_.min_free.bytes_on(disk.total_bytes)) : 0);
+}
+
 bool Evictor::has_spare_disk(std::uint64_t bytes) const {
   const auto space = disk();
-  return !space || minus(space->free_bytes, bytes) >
-                       incoming_bytes() + limits_.min_free.bytes_on(space->total_bytes);
+  if (!space) return true;
+
+  // It may be a pull, which takes twice its size.
+  const std::uint64_t taken = bytes + incoming_bytes(), critical = critical_bytes(*space);
+  return space->free_bytes > std::max(taken + limits_.min_free.bytes_on(space->total_bytes),
+                                      critical > 0 ? 2 * taken + critical : 0);
 }
 
 void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
@@ -261,14 +317,16 @@ StoreSpace Evictor::count_space() const {
   if (!measured)
     return {
         .capacity = allowed, .roomy_capacity = allowed, .pinned_replica_bytes = pinned_replicas};
-  const std::uint64_t reserve = limits_.min_free.bytes_on(measured->total_bytes);
+  const std::uint64_t reserve = limits_.expected_free(measured->total_bytes);
+  const std::uint64_t critical = critical_bytes(*measured);
   usable += measured->free_bytes;
-  return {measured->free_bytes, reserve, std::min(allowed, usable),
-          std::min(allowed, minus(usable, reserve)), pinned_replicas};
+  return {measured->free_bytes, reserve, std::min(allowed, minus(usable, critical)),
+          std::min(allowed, minus(usable, std::max(reserve, critical))), pinned_replicas};
 }
 
 std::optional<std::uint64_t> Evictor::free_bytes() const {
-  return measured_.disk ? std::optional(disk()->free_bytes) : std::nullopt;
+  const auto space = disk();
+  return space ? std::optional(minus(space->free_bytes, critical_bytes(*space))) : std::nullopt;
 }
 
 std::uint64_t Evictor::incoming_bytes() const {
@@ -293,16 +351,19 @@ std::set<ContentId> Evictor::borrowed() const {
 std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
   const Time now = net::Loop::now();
   const std::set<ContentId> lent = view == View::kDiskAtBest ? std::set<ContentId>() : borrowed();
+  const bool is_for_pull = except != nullptr && is_pull(*except);
   std::vector<Kept> all;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
     if ((entry.record.is_seeded() && !is_growing(*transfer)) || &entry == except) continue;
     Kept one{id, entry.counted_bytes(), view == View::kSizes ? 0 : cache_.disk_bytes(entry)};
-    one.idle_seconds = cache_.clock().idle_seconds(entry.record.used_at, now);
+    one.is_running = is_running(entry);
+    one.idle_seconds = one.is_running ? 0 : cache_.clock().idle_seconds(entry.record.used_at, now);
     one.last_used = entry.record.last_used;
     one.touched = entry.touched;
     one.pinned = entry.record.is_pinned();
-    one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
+    one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id) ||
+                 (one.is_running && is_for_pull);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
     if (entry.is_complete() && entry.listed_entries() >= kMinUnloadedEntries) {
@@ -330,6 +391,10 @@ SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const 
                  .missing_bytes = minus(bytes, entry.partial_bytes)};
   ++(entry.record.is_blob() ? need.blobs : need.contents);
   need.free_bytes = free_bytes();
+  if (const auto space = disk(); space && critical_bytes(*space) > 0) {
+    const std::uint64_t copies = is_pull(entry) ? need.missing_bytes + incoming_bytes() : 0;
+    need.missing_bytes += copies + minus(critical_bytes(*space), space->free_bytes);
+  }
   return need;
 }
 
@@ -469,6 +534,11 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
                "agent's --max-size")
         .on(Side::kStore);
   const std::string free = format_bytes(free_bytes().value_or(0));
+  if (const auto space = disk(); space && critical_bytes(*space) > 0)
+    return disk_full_error("no space on the store's disk for ", what, free,
+                           " is free above the agent's --critical-free, and evicting unused "
+                           "contents would not be enough. Free some space, or unpin or remove "
+                           "contents");
   if (reclaim_)
     return disk_full_error("no space on the cache's disk for ", what, free,
                            " is free. Free some space, or pass another --cache",
@@ -509,7 +579,23 @@ void Evictor::on_added() {
   }));
 }
 
+// A runtime that unpacks a layer fills the disk within seconds, and a kubelet looks every ten.
+void Evictor::watch_critical_space() {
+  if (!measured_.disk || critical_bytes(*measured_.disk) == 0) return;
+  if (std::exchange(is_watching_, true)) return;
+
+  const auto on_probed = [this](const std::optional<DiskSpace>& now) {
+    is_watching_ = false;
+    const bool has_shrunk = now && measured_.disk && now->free_bytes < measured_.disk->free_bytes;
+    if (has_shrunk && now->free_bytes < critical_bytes(*now) + incoming_bytes()) enforce_limits();
+  };
+  run_job(
+      thread_, [catalog = cache_.catalog()] { return disk_space_at(catalog->folder()); },
+      lifetime_.guard(on_probed));
+}
+
 void Evictor::tick() {
+  watch_critical_space();
   if (!std::exchange(has_new_entry_, false) || limits_.max_bytes == 0) return;
   const std::uint64_t excess = minus(disk_bytes(), limits_.max_bytes);
   if (excess == 0) return;
@@ -530,7 +616,7 @@ bool Evictor::may_exceed_limits() const {
   return std::ranges::any_of(contents_.all(), [this, now = net::Loop::now()](const auto& each) {
     const EntryRecord& record = each.second->entry().record;
     if (cache_.clock().idle_seconds(record.used_at, now) < limits_.max_idle_seconds) return false;
-    return !record.is_pinned() && !is_in_use(*each.second);
+    return !record.is_pinned() && !is_in_use(*each.second) && !is_running(each.second->entry());
   });
 }
 
@@ -560,8 +646,7 @@ bool Evictor::fits_with_copy(const CacheEntry& entry, std::uint64_t missing_byte
            });
   };
   if (copy.may_link && std::ranges::none_of(others, keeps_other_name)) return true;
-  return free_space(others, {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes})
-      .has_value();
+  return free_space(others, {}, {.missing_bytes = bytes, .free_bytes = free_bytes()}).has_value();
 }
 
 bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes) {
@@ -570,7 +655,7 @@ bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, boo
   if (!space || space->device != device || bytes > space->total_bytes) return false;
   if (has_spare_disk(bytes)) return true;
   const auto victims =
-      free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes});
+      free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = free_bytes()});
   if (!victims && deletes) {
     // They count as pending removals, so the copy waits until they are gone.
     for (const Kept& each : kept(View::kSizes))
@@ -595,14 +680,24 @@ bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, boo
 
 Shortage Evictor::keep_reserve(std::uint64_t more_bytes) {
   if (!measured_.disk) return {};
-  const std::uint64_t incoming = incoming_bytes() + more_bytes;
-  const Shortage shortage = reserve_shortage(*disk(), limits_.min_free, incoming);
-  if (shortage.bytes == 0) return shortage;
-  if (reclaim_ && !is_checking_reserve_) measure(0, nullptr);
-  evict(to_restore_reserve(with_freed_overhead(kept(View::kDisk), cache_.files().groups()),
-                           shortage.bytes, *shortage.spared_bytes),
-        shortage.reason);
-  return reserve_shortage(*disk(), limits_.min_free, incoming);
+  const std::uint64_t incoming = incoming_bytes() + more_bytes, total = disk()->total_bytes;
+  if (const Shortage lack = reserve_shortage(*disk(), limits_.min_free, incoming); lack.bytes > 0) {
+    if (reclaim_ && !is_checking_reserve_) measure(0, nullptr);
+    evict(to_restore_reserve(with_freed_overhead(kept(View::kDisk), cache_.files().groups()),
+                             lack.bytes, *lack.spared_bytes,
+                             minus(limits_.min_size.bytes_on(total), incoming)),
+          lack.reason);
+  }
+  keep_critical_space(incoming);
+  return reserve_shortage(*disk(), {.bytes = limits_.expected_free(total)}, incoming);
+}
+
+void Evictor::keep_critical_space(std::uint64_t incoming) {
+  const std::uint64_t critical = critical_bytes(*disk());
+  if (const std::uint64_t lack = minus(critical + incoming, disk()->free_bytes);
+      lack > 0 && critical > 0)
+    evict(to_free_disk(kept(View::kDisk), lack),
+          absl::StrCat(" to keep ", format_bytes(critical), " of the disk free (--critical-free)"));
 }
 
 void Evictor::check_reserve() {
@@ -628,7 +723,7 @@ void Evictor::check_reserve() {
 
 void Evictor::evict_unused() {
   for (const Kept& each : kept(View::kSizes))
-    if (!each.pinned && !each.in_use) evict({each.content}, "");
+    if (!each.pinned && !each.in_use && !each.is_running) evict({each.content}, "");
 }
 
 void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason) {

@@ -3,7 +3,10 @@
 // For want of space it gives up, in this order: unused entries, the least recently used first;
 // older versions and damaged copies that downloads reuse; chunks of on-demand mounts. Pinned
 // entries stay, and nothing is evicted for a request that would not fit anyway. The disk reserve
-// only causes evictions: no request is refused for it.
+// only causes evictions: no request is refused for it. Critical space counts as taken.
+//
+// A running image gives way neither to the reserve nor to another image, unless that is a pin or a
+// replica.
 //
 // Only measure() touches the disk, on a thread of its own. The other methods use its last result,
 // so call it before a decision about space.
@@ -26,6 +29,8 @@ namespace p2p::engine {
 class Cache;
 class Contents;
 
+inline constexpr std::int64_t kRunningSeconds = 3600;
+
 class Evictor {
  public:
   // `reclaim` may be null.
@@ -38,6 +43,12 @@ class Evictor {
 
   const CacheLimits& limits() const { return limits_; }
   void set_limits(const CacheLimits& limits);
+
+  // These two skip unknown ids. Of entries that are marked together, the first are evicted first.
+  void mark_used(const std::vector<ContentId>& ids);
+  // Replaces the parts of the running images. The marks last kRunningSeconds, also over a restart.
+  // `has_pressure`: the kubelet finds the disk too full, so more of it is critical than was set.
+  void set_running(const std::vector<ContentId>& ids, bool has_pressure);
 
   // Measures the disk, after reclaiming what `needed_bytes` and the reserve lack. `then` runs on
   // the loop, unless the disk hangs or this is gone.
@@ -96,7 +107,13 @@ class Evictor {
   bool has_spare_disk(std::uint64_t bytes) const;
   RetentionLimits retention() const;
   SpaceNeed need_for(const CacheEntry& entry, std::uint64_t bytes) const;
+  bool is_running(const CacheEntry& entry) const;
+  bool is_pull(const CacheEntry& entry) const;
+  // Without the critical space.
   std::optional<std::uint64_t> free_bytes() const;
+  std::uint64_t critical_bytes(const DiskSpace& disk) const;
+  void keep_critical_space(std::uint64_t incoming);
+  void watch_critical_space();
   std::uint64_t incoming_bytes() const;
   // Returns what the reserve still lacks once all reserved space and `more_bytes` are written.
   Shortage keep_reserve(std::uint64_t more_bytes = 0);
@@ -121,7 +138,8 @@ class Evictor {
   bool has_new_entry_ = false, are_common_bytes_stale_ = false;
   // Space that the last reservation has freed for the next ones. Any other use of space ends it.
   std::uint64_t batch_bytes_ = 0;
-  bool is_checking_reserve_ = false, is_below_reserve_ = false;
+  bool is_checking_reserve_ = false, is_below_reserve_ = false, is_watching_ = false;
+  std::int64_t pressure_until_ = 0;  // by the store's clock
   net::JobThreads thread_;
   net::Lifetime lifetime_;
 };

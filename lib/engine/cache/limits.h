@@ -14,7 +14,7 @@ namespace p2p::engine {
 inline constexpr const char* kDefaultMinFree = "20%";
 inline constexpr std::int64_t kDefaultScrubSeconds = std::int64_t{30} * 24 * 3600;
 
-// The space that a cache tries to keep free on its disk (--min-free).
+// A part of a cache's disk, such as the space that it tries to keep free (--min-free).
 struct DiskReserve {
   std::uint64_t bytes = 0;
   double percent = 0;
@@ -22,7 +22,7 @@ struct DiskReserve {
   std::uint64_t ceiling = UINT64_MAX;  // see Evictor::start()
 
   // "20%", "50GiB" or "0". Errors: kUsage.
-  static Result<DiskReserve> parse(const std::string& text);
+  static Result<DiskReserve> parse(const std::string& text, const char* flag = "--min-free");
   // At most `disk_bytes`.
   std::uint64_t bytes_on(std::uint64_t disk_bytes) const;
 };
@@ -38,6 +38,11 @@ struct CacheLimits {
   std::int64_t max_idle_seconds = 0;
   DiskReserve min_free = {};
   std::int64_t scrub_seconds = 0;  // see Scrubber
+  DiskReserve min_size = {};       // of unpinned entries; `min_free` evicts only what exceeds it
+  DiskReserve critical_free = {};  // nothing is stored in this space, and only pins stay
+
+  // With less free space, other data is in the way.
+  std::uint64_t expected_free(std::uint64_t disk_bytes) const;
 };
 
 // UINT64_MAX: unknown, or no limit.

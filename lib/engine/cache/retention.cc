@@ -12,6 +12,7 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
   for (const Kept& one : kept)
     if (!one.pinned && !one.in_use) candidates.push_back(one);
   std::sort(candidates.begin(), candidates.end(), [](const Kept& a, const Kept& b) {
+    if (a.is_running != b.is_running) return b.is_running;
     if (a.idle_seconds != b.idle_seconds) return a.idle_seconds > b.idle_seconds;
     if (a.touched != b.touched) return a.touched < b.touched;
     return a.last_used != b.last_used ? a.last_used < b.last_used : a.content < b.content;
@@ -170,17 +171,28 @@ std::vector<Kept> with_freed_overhead(std::vector<Kept> kept, const SharedBytes&
 }
 
 std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
-                                          std::uint64_t spared_bytes) {
+                                          std::uint64_t spared_bytes, std::uint64_t exempt_bytes) {
   std::vector<Kept> candidates = candidates_of(kept);
+  const auto spare_last = [&] {
+    exempt_bytes -= std::min(exempt_bytes, candidates.back().disk_bytes);
+    candidates.pop_back();
+  };
+  while (!candidates.empty() && candidates.back().is_running) spare_last();
+
   for (bool is_newest = true; spared_bytes > 0 && !candidates.empty(); is_newest = false) {
     const Kept& next = candidates.back();
     if (next.idle_seconds >= kRecentSeconds || (!is_newest && next.disk_bytes > spared_bytes))
       break;
     spared_bytes -= std::min(spared_bytes, next.disk_bytes);
-    candidates.pop_back();
+    spare_last();
   }
+  while (!candidates.empty() && candidates.back().disk_bytes <= exempt_bytes) spare_last();
+  return to_free_disk(candidates, bytes);
+}
+
+std::vector<ContentId> to_free_disk(const std::vector<Kept>& kept, std::uint64_t bytes) {
   std::vector<ContentId> removed;
-  for (const Kept& one : candidates) {
+  for (const Kept& one : candidates_of(kept)) {
     if (bytes == 0 || one.disk_bytes == 0) continue;
     removed.push_back(one.content);
     bytes -= std::min(bytes, one.disk_bytes);

@@ -1,5 +1,5 @@
 // The eviction policy of a store, without clock or disk. Entries that are pinned or in use stay. Of
-// the others, the least recently used are evicted first.
+// the others, the least recently used are evicted first, and those of running images last.
 #pragma once
 
 #include <cstdint>
@@ -28,6 +28,7 @@ struct Kept {
   std::optional<std::uint64_t> series = std::nullopt;
   std::uint64_t whole_bytes = 0;     // with the files that it shares
   std::uint64_t overhead_bytes = 0;  // of its folders, records and blocks, which `bytes` leaves out
+  bool is_running = false;           // a part of an image that a pod runs
 };
 
 // The bytes of the files that exactly these entries have.
@@ -76,7 +77,12 @@ inline constexpr std::int64_t kRecentSeconds = 600;
 // The entries to evict in order to free `bytes` for the disk reserve, or as much of it as possible.
 // Recently used entries are spared, newest first, until they add up to `spared_bytes`. So a content
 // can be used after its fetch even if other data keeps the disk fuller than the reserve allows.
+// The newest of any age are spared within `exempt_bytes`. Running images stay, and count towards
+// that.
 std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
-                                          std::uint64_t spared_bytes);
+                                          std::uint64_t spared_bytes,
+                                          std::uint64_t exempt_bytes = 0);
+// The same, but it spares nothing.
+std::vector<ContentId> to_free_disk(const std::vector<Kept>& kept, std::uint64_t bytes);
 
 }  // namespace p2p::engine

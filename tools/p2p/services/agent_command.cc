@@ -55,7 +55,7 @@ constexpr Duration kDrainTime = std::chrono::seconds(10);
 
 struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
-  std::string min_free = engine::kDefaultMinFree;
+  std::string min_free = engine::kDefaultMinFree, min_size = "0", critical_free = "0";
   std::vector<std::string> http_hosts, operators, uniform_access;
   bool stores_changes = false;
   bool refuses_legacy_grants = false;
@@ -71,6 +71,9 @@ Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
       .scrub_seconds = static_cast<std::int64_t>(options.scrub_seconds)};
   P2P_ASSIGN(policy.min_free, engine::DiskReserve::parse(options.min_free));
   policy.min_free.is_default = origin_of("--min-free").empty();
+  P2P_ASSIGN(policy.min_size, engine::DiskReserve::parse(options.min_size, "--min-size"));
+  P2P_ASSIGN(policy.critical_free,
+             engine::DiskReserve::parse(options.critical_free, "--critical-free"));
   if (options.max_size.empty()) return policy;
   auto bytes = parse_size(options.max_size);
   if (!bytes) return usage_error("--max-size: " + bytes.error().message);
@@ -490,6 +493,14 @@ void add_agent(CommandSpec& app, Run& run) {
                   "Disk space to keep free by evicting unused contents, like 50GiB or 10%; 0 for "
                   "none. It never makes a fetch fail")
       ->show_default()
+      ->group(FlagGroup::kStore);
+  add_flag_option(*command, "--min-size SIZE", options->min_size,
+                  "Keep this much of unpinned contents in spite of --min-free, like 10%, on a disk "
+                  "that another cache fills")
+      ->group(FlagGroup::kStore);
+  add_flag_option(*command, "--critical-free SIZE", options->critical_free,
+                  "Disk space that is never used, like 12%: all unpinned contents give way to it, "
+                  "and a fetch that does not fit fails")
       ->group(FlagGroup::kStore);
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "Evict contents that were not used for this long, like 30d; never by default")
