@@ -2,6 +2,7 @@
 
 #include "agent/fetch_json.h"
 #include "agent/private_service.h"
+#include "agent/running_images_request.h"
 #include "base/json.h"
 #include "base/too_old.h"
 #include "base/version.h"
@@ -59,7 +60,8 @@ Requests own_requests() {
                   GrantRequest, RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest,
                   ReplicasRequest, HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
                   MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest,
-                  UpdatedRequest, PrivateTransferRequest, PrivateTargetRequest>();
+                  UpdatedRequest, PrivateTransferRequest, PrivateTargetRequest,
+                  RunningImagesRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   // A command of 0.8.0 does not use an agent that lacks these keys. They have no effect here.

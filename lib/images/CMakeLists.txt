@@ -9,6 +9,7 @@ add_library(p2p_images STATIC
   hub_memory.cc
   hub_path.cc
   image_manifest.cc
+  image_parts.cc
   image_service.cc
   import/blob_upload.cc
   import/saved_image.cc
@@ -21,6 +22,7 @@ add_library(p2p_images STATIC
   registry.cc
   registry_list.cc
   route.cc
+  running_images.cc
   source.cc
   store_scan.cc
   stored_images.cc

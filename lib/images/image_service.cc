@@ -181,6 +181,13 @@ Result<MirrorStatus> mirror_status(const client::Client& agent) {
   return status;
 }
 
+std::map<std::string, std::size_t> unmirrored_registries(const std::vector<RunningImageRow>& rows) {
+  std::map<std::string, std::size_t> counts;
+  for (const RunningImageRow& row : rows)
+    if (row.state == RunningImageRow::State::kUnmirrored) ++counts[row.registry];
+  return counts;
+}
+
 Error unconfirmed_tag_error(const std::string& image, const std::string& digest) {
   return unreachable_error("cannot tell which image ", image,
                            " names now, since its registry or planners are down. To get the one "

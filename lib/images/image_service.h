@@ -34,7 +34,7 @@ class ImageService {
   void serve(agent::Control& control, const KnownTags& imported_tags);
   agent::Started hold(const agent::ImageRequest& request, const agent::Tell& tell);
 
-  agent::Blobs& blobs() { return blobs_; }
+  agent::StoreBlobs& blobs() { return blobs_; }
   void set_mirror(std::weak_ptr<Source> source) { mirror_ = std::move(source); }
 
   // For each blob of a replicated image, whose name may be followed by a space and its platforms.
@@ -51,6 +51,35 @@ class ImageService {
 };
 
 // ---- clients ----
+
+// What a new node would get of an image while its registry is down.
+enum class OutageState {
+  kPending,     // it has not been pulled or checked yet
+  kStored,      // all of it, from this host
+  kInCluster,   // all of it, also from other hosts
+  kIncomplete,  // a part, or the record of its tag, is on no reachable host
+  kPrivate,     // nothing, since it needs a login
+  kUnmirrored,  // nothing, since the mirror does not list its registry
+};
+NLOHMANN_JSON_SERIALIZE_ENUM(OutageState, {{OutageState::kPending, "pending"},
+                                           {OutageState::kStored, "stored"},
+                                           {OutageState::kInCluster, "in_cluster"},
+                                           {OutageState::kIncomplete, "incomplete"},
+                                           {OutageState::kPrivate, "private"},
+                                           {OutageState::kUnmirrored, "unmirrored"}})
+
+// An image that a pod of this node runs.
+struct RunningImageRow {
+  using State = OutageState;
+  std::string image, registry, digest;
+  State state = State::kPending;
+  std::string command = {};  // completes it
+  friend void json_fields(auto& f, RunningImageRow& r) {
+    P2P_KEYS(kRequired, image, registry, digest, state, command);
+  }
+};
+// The number of running images of each registry that bypasses the mirror.
+std::map<std::string, std::size_t> unmirrored_registries(const std::vector<RunningImageRow>& rows);
 
 // The response to MirrorStatusRequest.
 struct MirrorStatus {
@@ -72,10 +101,11 @@ struct MirrorStatus {
   std::map<std::string, std::uint64_t> refusals;
   std::vector<Image> images;
   std::optional<std::vector<agent::ServiceRow>> services;
+  std::vector<RunningImageRow> running = {};
   nlohmann::json json;  // as the agent has sent it, for `p2p images --json`
   friend void json_fields(auto& f, MirrorStatus& r) {
     P2P_KEYS(kRequired, mirror, registries, requests, bytes, images);
-    P2P_KEYS(kOptional, registry_urls, hits, forwarded, remembered, refusals, services);
+    P2P_KEYS(kOptional, registry_urls, hits, forwarded, remembered, refusals, services, running);
   }
 };
 // Blocks. Cause::kUnsupported if the agent has no mirror.

@@ -230,6 +230,8 @@ class RegistryCall {
     if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
     const auto& found = std::get<FoundManifest>(outcome);
     count_answer(found.is_remembered);
+    if (parts_.on_manifest)
+      parts_.waiting->post([tell = parts_.on_manifest, sent = found.manifest] { tell(*sent); });
     send_file(call_, answer_by_digest(found.digest, found.type), *found.text, *parts_.counter);
     source_.record_layers(route_.name, found, caller_);
     return std::nullopt;
@@ -354,7 +356,7 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
   MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs, config.imports),
-                    config.serves_remembered_tags, config.limits};
+                    config.serves_remembered_tags, config.limits, config.on_manifest};
   std::unique_ptr<Mirror> made(new Mirror(loop, std::move(parts), config));
   http::HttpLimits limits{.queues_connections = true,
                           .body_bytes = kMaxMirrorBodyBytes,
@@ -420,10 +422,14 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
                                       (has_url ? "=" + origin::shown_url(registry.url) : ""));
   }
   config.limits = {agent.network().bandwidth(), agent.forwarded_files()};
-  P2P_ASSIGN(service->mirror_,
-             Mirror::start(loop, images.blobs(), agent.config().origins, std::move(config)));
+  config.on_manifest = std::bind_front(&UseMarker::on_served, &service->marker_.emplace(agent));
+  P2P_ASSIGN(service->mirror_, Mirror::start(loop, images.blobs(), agent.config().origins, config));
   images.set_mirror(service->mirror_->source());
+  service->running_.emplace(agent, images.blobs(), service->mirror_->source()->parts(),
+                            config.registries);
   MirrorService* const self = service.get();
+  control.serve<agent::RunningImagesRequest>(
+      std::bind_front(&RunningImages::update, &*self->running_));
   control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
     tell(self->status());
     return nullptr;
@@ -448,6 +454,7 @@ nlohmann::json MirrorService::status() const {
                              each.answered, each.refused, each.is_remembered,
                              each.refused ? std::string(refusal_name(each.refusal)) : "",
                              each.why});
+  status.running = running_->rows();
   status.services.emplace();
   for (const UpstreamReport& each : mirror_->upstreams())
     status.services->push_back(agent::service_row(each.kind, each.name, each.health));
@@ -483,6 +490,7 @@ void MirrorService::add_metrics(http::MetricsText& metrics) const {
       "before the first request.");
   for (const UpstreamReport& each : mirror_->upstreams())
     metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
+  running_->add_metrics(metrics);
 }
 
 }  // namespace p2p::images

@@ -17,6 +17,7 @@
 #include "images/counts.h"
 #include "images/hub.h"
 #include "images/image_service.h"
+#include "images/running_images.h"
 #include "images/source.h"
 #include "net/disk_thread.h"
 
@@ -39,6 +40,7 @@ struct MirrorConfig {
   bool serves_remembered_tags = true;
   ForwardLimits limits = {};
   agent::ImportLookups imports = {};  // called on the loop
+  OnManifest on_manifest = nullptr;
 };
 
 class Mirror {
@@ -87,6 +89,8 @@ class MirrorService {
 
   std::vector<std::string> registries_;
   std::vector<std::string> registry_urls_;  // the same as HOST=URL
+  std::optional<UseMarker> marker_;
+  std::optional<RunningImages> running_;  // its searches end with the mirror
   std::unique_ptr<Mirror> mirror_;
 };
 

@@ -473,6 +473,26 @@ bool Source::is_complete(FoundManifest image, const Search& search, const Caller
          std::ranges::all_of(copies, [](const auto& copy) { return copy.has_value(); });
 }
 
+bool Source::survives_outage(const ImageName& name) {
+  const auto listed = registry(name.registry);
+  const auto deadline = [] { return net::Loop::now() + kQueuedSearchTime; };
+  Search search{name, listed != nullptr && listed->address().serves_private, deadline()};
+  std::optional<Sha256> digest = name.digest;
+  for (const std::string& record : {name.to_string(), private_name({true, name}, std::nullopt)}) {
+    const bool is_private = record != name.to_string();
+    if (digest || !parts_.serves_remembered_tags || (is_private && !search.takes_private)) break;
+    if (const auto tag = parts_.waiting->look_up(record, deadline()); tag && !tag->is_withdrawal())
+      digest = tag->digest;
+  }
+  if (!digest) return false;
+
+  const Caller caller{.stop = parts_.waiting->ended()};
+  search.until = deadline();
+  const auto found = read_from_cluster(*digest, search, caller);
+  search.until = deadline();
+  return found && is_complete(*found, search, caller);
+}
+
 Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure) const {
   const Time now = net::Loop::now();
   const auto before = known(name);

@@ -3,6 +3,7 @@
 // stand in, and with --serve-private its recorded private ones. Calls block; thread-safe.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -57,12 +58,16 @@ struct FoundBlob {
   bool is_remembered = false;
 };
 
+// Called on the loop, before a manifest is sent to a client.
+using OnManifest = std::function<void(const ImageManifest&)>;
+
 // The parts that the registry mirror and the hub mirror share.
 struct MirrorParts {
   std::shared_ptr<origin::Client> client;
   std::shared_ptr<Waiting> waiting;
   bool serves_remembered_tags = true;
   ForwardLimits limits = {};
+  OnManifest on_manifest = nullptr;
   std::shared_ptr<Counter> counter = std::make_shared<Counter>();
   Forwarder forwarder{counter, limits};
   std::shared_ptr<BlobSender> sender = std::make_shared<BlobSender>(waiting, forwarder, counter);
@@ -91,6 +96,9 @@ class Source {
   // For --serve-private, records and stores each layer of an image. A runtime does not request
   // those that it has from another image, so an outage would lack them.
   void record_layers(ImageName name, FoundManifest found, Caller caller);
+
+  // Whether another host could pull the image while its registry is down.
+  bool survives_outage(const ImageName& name);
 
   // The name by which people know the image that this is a part of.
   std::string image_of(const ImageName& name) const;

@@ -1,25 +1,13 @@
 #include "images/store_scan.h"
 
-#include <fstream>
-
 #include "absl/strings/strip.h"
-#include "crypto/sha256.h"
 #include "engine/cache/cache.h"
+#include "images/image_parts.h"
 #include "images/name.h"
 #include "net/jobs.h"
-#include "os/state_file.h"
 
 namespace p2p::images {
 namespace {
-
-// An unreadable manifest makes its image incomplete.
-std::optional<ImageManifest> manifest_at(const std::filesystem::path& path, const Sha256& digest) {
-  if (char first = 0; !(std::ifstream(path) >> first) || first != '{') return std::nullopt;
-  const auto text = read_state_file(path, kMaxImageManifestBytes);
-  if (!text || !*text || sha256_of(bytes_of(**text)) != digest) return std::nullopt;
-  auto manifest = parse_image_manifest(**text);
-  return manifest ? std::optional(*std::move(manifest)) : std::nullopt;
-}
 
 ImageBlob image_blob_of(const engine::Catalog& catalog, const engine::EntryRecord& record) {
   ImageBlob blob{.id = record.content.hex(),
@@ -31,8 +19,9 @@ ImageBlob image_blob_of(const engine::Catalog& catalog, const engine::EntryRecor
     if (absl::string_view name = owner; absl::ConsumePrefix(&name, engine::kImageOwner))
       blob.pinned_as.emplace(name);
 
+  // An unreadable manifest makes its image incomplete.
   if (blob.is_complete && !blob.name.empty() && record.bytes <= kMaxImageManifestBytes)
-    blob.manifest = manifest_at(catalog.data_of(record), blob.digest);
+    blob.manifest = stored_manifest(catalog, blob.digest, record.blob()->kind);
   return blob;
 }
 

@@ -10,4 +10,8 @@ inline constexpr const char* kPodRuntimeAdvice =
 
 inline bool is_in_pod() { return std::getenv("KUBERNETES_SERVICE_HOST") != nullptr; }
 
+inline const char* unmirrored_advice() {
+  return is_in_pod() ? "add it to the chart's extraRegistries" : "add it to the agent's --registry";
+}
+
 }  // namespace p2p::cli

@@ -110,6 +110,10 @@ class Images(Cluster):
         host.mirror = address
         return host
 
+    def start_mirror(self, host, *flags):
+        host.mirror = reserved_address()
+        host.start_agent(*self.network_flags, "--images", host.mirror, *self.registry_flags, *flags)
+
     def warm(self, image=APP, *flags, copies="all"):
         return self.ci_run("replicate", image, "--copies", copies, *self.registry_flags, *flags)
 

@@ -266,6 +266,11 @@ Result<Findings> check_runtimes(const DoctorContext& context,
            absl::StrCat("the mirror's last request to ", address, " failed: ", service.problem),
            "check that it is up, and the agent's DNS, proxy variables and certificates"});
     }
+    for (const auto& [registry, number] : images::unmirrored_registries(status->running))
+      findings.push_back({"registry", Level::kWarning, "unmirrored", registry,
+                          absl::StrCat(registry, " bypasses the mirror, and this node runs ",
+                                       counted(number, "image"), " of it"),
+                          unmirrored_advice()});
     if (status->services && !unasked.empty())
       findings.push_back({"registry", Level::kUnknown, "not_asked", "",
                           "not asked yet by this agent: " + absl::StrJoin(unasked, ", "),

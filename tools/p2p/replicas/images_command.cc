@@ -3,6 +3,7 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "base/units.h"
 #include "engine/report.h"
 #include "images/image_service.h"
@@ -56,6 +57,30 @@ void print_images(const std::vector<images::MirrorStatus::Image>& images) {
   }
 }
 
+void print_running(const std::vector<images::RunningImageRow>& rows) {
+  using State = images::RunningImageRow::State;
+  if (rows.empty()) return;
+
+  const auto count = [&](State state) {
+    return std::ranges::count(rows, state, &images::RunningImageRow::state);
+  };
+  print("running    ", counted(rows.size(), "image"), "; a new node could start ",
+        count(State::kStored) + count(State::kInCluster), " in an outage",
+        count(State::kPending) > 0 ? absl::StrCat(", ", count(State::kPending), " not checked yet")
+                                   : "",
+        "\n");
+  for (const auto& row : rows) {
+    if (row.state == State::kIncomplete)
+      print("  ", row.image, ": the cluster lacks parts of it; run `", row.command, "`\n");
+    if (row.state == State::kPrivate)
+      print("  ", row.image, ": needs a login, and ", row.registry, " is not in ",
+            is_in_pod() ? "servePrivate" : "--serve-private", "\n");
+  }
+  for (const auto& [registry, number] : images::unmirrored_registries(rows))
+    print("  ", registry, " bypasses the mirror (", counted(number, "image"), "); ",
+          unmirrored_advice(), "\n");
+}
+
 std::string downloads_line(const agent::StatusDetails& status) {
   return absl::StrCat("received   ", format_bytes(status.received_bytes), " from peers, ",
                       format_bytes(status.origin_bytes), " from registries and other origins\n");
@@ -89,6 +114,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
         format_bytes(mirror.bytes), " sent\n");
   if (const auto status = agent.full_status()) print(downloads_line(*status));
   if (mirror.services) print(service_lines(*mirror.services));
+  print_running(mirror.running);
   print_images(mirror.images);
   return kOk;
 }
