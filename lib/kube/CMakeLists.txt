@@ -6,6 +6,7 @@ add_library(p2p_kube_core STATIC
   model_plan.cc
   node_plan.cc
   objects.cc
+  running_images.cc
   work_queue.cc
 )
 target_link_libraries(p2p_kube_core PUBLIC p2p_base p2p_crypto nlohmann_json::nlohmann_json)

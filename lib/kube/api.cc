@@ -122,10 +122,11 @@ Status Api::watch(const std::string& path, const std::function<Status(std::strin
 
 template <typename Object>
 Watch<Object>::Watch(Api& api, const std::string& collection, const std::string& selector,
-                     Wakeup& wakeup)
+                     Wakeup& wakeup, ListFrom list_from)
     : api_(api),
       collection_(collection),
       path_(absl::StrCat(collection, "?", selector)),
+      list_from_(list_from),
       wakeup_(wakeup),
       thread_(std::bind_front(&Watch::run, this)) {
   wakeup.wait(kRequestTimeout, {});  // so that the first pass usually has the objects
@@ -162,10 +163,10 @@ Status Watch<Object>::list_and_watch(Attempt& attempt) {
   ObjectCache<Object> listed;
   std::string token;
   do {
-    P2P_ASSIGN(const Observed page,
-               api_.get(absl::StrCat(path_, "&limit=", kPageObjects,
-                                     "&continue=", origin::encode_component(token)),
-                        attempt));
+    std::string path =
+        absl::StrCat(path_, "&limit=", kPageObjects, "&continue=", origin::encode_component(token));
+    if (list_from_ == ListFrom::kCache && token.empty()) path += "&resourceVersion=0";
+    P2P_ASSIGN(const Observed page, api_.get(path, attempt));
     P2P_ASSIGN(token, listed.add_page(page.value_or(nlohmann::json())));
   } while (!token.empty());
   {
@@ -194,5 +195,6 @@ Status Watch<Object>::list_and_watch(Attempt& attempt) {
 
 template class Watch<Node>;
 template class Watch<Pod>;
+template class Watch<PodImages>;
 
 }  // namespace p2p::kube

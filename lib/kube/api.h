@@ -8,6 +8,7 @@
 
 #include "kube/cluster_plan.h"
 #include "kube/loop.h"
+#include "kube/running_images.h"
 #include "origin/client.h"
 
 namespace p2p::kube {
@@ -42,6 +43,13 @@ class Api {
   std::shared_ptr<const std::string> certificates_;
 };
 
+enum class ListFrom {
+  kStorage,
+  // The API server's cache may lag, but has an index of pods by node. A list from etcd reads all
+  // pods of the cluster.
+  kCache,
+};
+
 // Keeps a collection of objects current on a thread of its own, and wakes the loop when it changes.
 template <typename Object>
 class Watch {
@@ -49,7 +57,8 @@ class Watch {
   using Objects = std::map<std::string, Object>;
 
   // `selector` is a query, such as "labelSelector=a".
-  Watch(Api& api, const std::string& collection, const std::string& selector, Wakeup& wakeup);
+  Watch(Api& api, const std::string& collection, const std::string& selector, Wakeup& wakeup,
+        ListFrom list_from = ListFrom::kStorage);
 
   // An error until the first list is complete, and while the server cannot be watched.
   Result<std::shared_ptr<const Objects>> objects();
@@ -60,6 +69,7 @@ class Watch {
 
   Api& api_;
   const std::string collection_, path_;
+  const ListFrom list_from_;
   Wakeup& wakeup_;
   std::mutex mutex_;
   ObjectCache<Object> cache_;
@@ -70,5 +80,6 @@ class Watch {
 
 extern template class Watch<Node>;
 extern template class Watch<Pod>;
+extern template class Watch<PodImages>;
 
 }  // namespace p2p::kube

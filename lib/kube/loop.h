@@ -65,7 +65,8 @@ extern const MakeRole controller_role;
 extern const MakeRole uninstall_role;
 // Before an agent starts: its zone and its CA certificates.
 extern const MakeRole prepare_role;
-// Beside each agent: its zone, its drain, and the versions of models that are no longer used.
+// Beside each agent: its zone, its drain, the images that the node's pods run, and the versions of
+// models that are no longer used.
 extern const MakeRole node_role;
 // The agent's preStop hook: waits for the drain of a node that is leaving.
 extern const MakeRole pre_stop_role;

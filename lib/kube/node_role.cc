@@ -20,7 +20,8 @@ constexpr Duration kCollectInterval = std::chrono::seconds(10);
 constexpr Duration kFirstZoneTimeout = std::chrono::seconds(30);
 
 struct NodeSettings {
-  std::string credentials;  // empty if the pod may not read its node
+  std::string credentials;      // empty if the pod may not read its node
+  std::string pod_credentials;  // empty if the running images are not reported
   std::string root, socket, proc;
   std::string models;              // a file with their names
   std::string zone_label, config;  // `config` is the agent's file
@@ -29,8 +30,8 @@ struct NodeSettings {
   std::vector<std::string> certificates;
   std::string bundle;
   friend void json_fields(auto& f, NodeSettings& r) {
-    P2P_KEYS(kOptional, credentials, root, socket, proc, models, zone_label, config, follows_zone,
-             drain_timeout, certificates, bundle);
+    P2P_KEYS(kOptional, credentials, pod_credentials, root, socket, proc, models, zone_label,
+             config, follows_zone, drain_timeout, certificates, bundle);
   }
 };
 
@@ -138,6 +139,48 @@ class PreStop : public Role {
   const std::stop_token stop_;
 };
 
+// Tells the agent which images the pods of this node run.
+class ImageReporter {
+ public:
+  ImageReporter(const std::string& credentials, Wakeup& wakeup)
+      : api_(credentials),
+        pods_(api_, "/api/v1/pods", "fieldSelector=spec.nodeName%3D" + own_node_name(), wakeup,
+              ListFrom::kCache) {}
+
+  void on_node(const Node& node) { plan_.on_disk_pressure(node.has_disk_pressure); }
+  void on_agent_lost() { plan_.on_agent_lost(); }
+
+  Status report(const client::Client& agent, Time now) {
+    Status watched = follow_pods();
+    if (const auto request = plan_.next(now)) {
+      if (const auto response = agent.ask(*request); !response) {
+        plan_.on_agent_lost();
+        return response.error().prefixed("cannot report the running images to the agent: ");
+      }
+    }
+    return watched;
+  }
+
+ private:
+  // Only a missing permission needs an operator, so an outage is logged and leaves the pod Ready.
+  Status follow_pods() {
+    const auto pods = pods_.objects();
+    const bool was_watching = std::exchange(is_watching_, bool(pods));
+    if (pods) {
+      plan_.on_pods(**pods);
+      return {};
+    }
+    if (pods.error().code == ErrorCode::kRefused) return pods.error();
+    if (was_watching) net::log_warn(pods.error().message + "; keeping the last known images");
+    return {};
+  }
+
+  Api api_;
+  Watch<PodImages> pods_;
+  RunningImagesPlan plan_;
+  bool is_watching_ = true;
+};
+
 class NodeLoop : public Role {
  public:
   explicit NodeLoop(const RoleContext& context)
@@ -145,6 +188,8 @@ class NodeLoop : public Role {
     if (!settings_.credentials.empty())
       node_.emplace(api_, "/api/v1/nodes", "fieldSelector=metadata.name%3D" + own_node_name(),
                     context.wakeup);
+    if (!settings_.pod_credentials.empty())
+      images_.emplace(settings_.pod_credentials, context.wakeup);
   }
 
   Pass reconcile(Time now) override {
@@ -154,7 +199,11 @@ class NodeLoop : public Role {
     Pass pass{.pause = kNodeInterval};
     // The agent's container has probes of its own.
     const auto agent = client::Client::at(settings_.socket);
-    if (!agent || agent->status().stopping) return {.pause = kNodeInterval / 4};
+    if (!agent || agent->status().stopping) {
+      if (images_) images_->on_agent_lost();
+      return {.pause = kNodeInterval / 4};
+    }
+    if (images_) pass.add(report_images(*agent, now));
     pass.add(follow_node(*agent));
     if (now >= collect_at_) {
       collected_ = collect(*agent, now);
@@ -165,6 +214,14 @@ class NodeLoop : public Role {
   }
 
  private:
+  Status report_images(const client::Client& agent, Time now) {
+    // follow_node() reports a failure of this watch.
+    if (node_)
+      if (const auto nodes = node_->objects(); nodes && !(*nodes)->empty())
+        images_->on_node((*nodes)->begin()->second);
+    return images_->report(agent, now);
+  }
+
   Status follow_node(const client::Client& agent) {
     if (!node_) return steer_drain(settings_, agent, false);
     P2P_ASSIGN(const auto nodes, node_->objects());
@@ -213,6 +270,7 @@ class NodeLoop : public Role {
   const NodeSettings settings_;
   Api api_;
   std::optional<Watch<Node>> node_;
+  std::optional<ImageReporter> images_;
   std::optional<std::string> restarted_for_;
   const ModelFolder folder_;
   Collector collector_;

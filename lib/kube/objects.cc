@@ -4,16 +4,16 @@
 
 #include "absl/strings/match.h"
 #include "base/json.h"
+#include "kube/running_images.h"
 
 namespace p2p::kube {
 namespace {
 
 using nlohmann::json;
 
-const json& list_at(const json& object, std::string_view path) {
-  static const json none = json::array();
-  const json& list = field_at(object, path);
-  return list.is_array() ? list : none;
+std::string key_of(const json& object) {
+  const std::string space = text_at(object, "metadata.namespace");
+  return (space.empty() ? "" : space + "/") + text_at(object, "metadata.name");
 }
 
 std::map<std::string, std::string> labels_of(const json& object) {
@@ -24,9 +24,9 @@ std::map<std::string, std::string> labels_of(const json& object) {
   return labels;
 }
 
-json ready_condition(const json& object) {
+json condition_of(const json& object, std::string_view type) {
   for (const json& condition : list_at(object, "status.conditions"))
-    if (text_at(condition, "type") == "Ready") return condition;
+    if (text_at(condition, "type") == type) return condition;
   return {};
 }
 
@@ -64,6 +64,12 @@ std::string text_at(const json& object, std::string_view path) {
   return text.is_string() ? text.get<std::string>() : std::string();
 }
 
+const json& list_at(const json& object, std::string_view path) {
+  static const json none = json::array();
+  const json& list = field_at(object, path);
+  return list.is_array() ? list : none;
+}
+
 bool is_being_deleted(const json& object) {
   return !text_at(object, "metadata.deletionTimestamp").empty();
 }
@@ -74,7 +80,7 @@ Node Node::of(const json& object) {
     node.taints.push_back(text_at(taint, "key"));
   const auto has_taint = [&](const char* key) { return std::ranges::count(node.taints, key) > 0; };
   // The kubelet has no field for a graceful shutdown, only this text.
-  const json ready = ready_condition(object);
+  const json ready = condition_of(object, "Ready");
   const bool shuts_down = absl::StrContains(text_at(ready, "reason") + text_at(ready, "message"),
                                             "node is shutting down");
   node.is_leaving = field_at(object, "spec.unschedulable") == true || shuts_down ||
@@ -82,6 +88,7 @@ Node Node::of(const json& object) {
                     has_taint("karpenter.sh/disrupted");
   const std::string created = text_at(object, "metadata.creationTimestamp");
   absl::ParseTime(absl::RFC3339_full, created, &node.created, nullptr);
+  node.has_disk_pressure = text_at(condition_of(object, "DiskPressure"), "status") == "True";
   return node;
 }
 
@@ -92,12 +99,13 @@ Pod Pod::of(const json& object) {
   const json& containers = list_at(object, "status.containerStatuses");
   const auto has_started = [](const json& status) { return field_at(status, "started") == true; };
   pod.has_started = !containers.empty() && std::ranges::all_of(containers, has_started);
-  pod.is_ready = text_at(ready_condition(object), "status") == "True";
+  pod.is_ready = text_at(condition_of(object, "Ready"), "status") == "True";
   // The API server writes all times in one format, so they sort as text.
   std::string since = text_at(object, "metadata.creationTimestamp");
   for (const json& each : containers)
     since = std::max(since, text_at(each, "state.running.startedAt"));
-  if (pod.is_ready) since = std::max(since, text_at(ready_condition(object), "lastTransitionTime"));
+  if (pod.is_ready)
+    since = std::max(since, text_at(condition_of(object, "Ready"), "lastTransitionTime"));
   absl::ParseTime(absl::RFC3339_full, since, &pod.since, nullptr);
   return pod;
 }
@@ -106,8 +114,7 @@ template <typename Object>
 Result<std::string> ObjectCache<Object>::add_page(const json& page) {
   version_ = text_at(page, "metadata.resourceVersion");
   if (version_.empty()) return malformed_error("the list has no resourceVersion");
-  for (const json& item : list_at(page, "items"))
-    objects_[text_at(item, "metadata.name")] = Object::of(item);
+  for (const json& item : list_at(page, "items")) objects_[key_of(item)] = Object::of(item);
   return text_at(page, "metadata.continue");
 }
 
@@ -138,15 +145,16 @@ Result<bool> ObjectCache<Object>::add_event(std::string_view line) {
   const std::string version = text_at(object, "metadata.resourceVersion");
   if (version.empty()) return malformed_error("a watch event has no resourceVersion");
   version_ = version;
-  const std::string name = text_at(object, "metadata.name");
-  if (type == "DELETED") return objects_.erase(name) > 0;
+  const std::string key = key_of(object);
+  if (type == "DELETED") return objects_.erase(key) > 0;
   if (type != "ADDED" && type != "MODIFIED") return false;
-  const auto [place, is_new] = objects_.try_emplace(name);
+  const auto [place, is_new] = objects_.try_emplace(key);
   const Object before = std::exchange(place->second, Object::of(object));
   return is_new || before != place->second;
 }
 
 template class ObjectCache<Node>;
 template class ObjectCache<Pod>;
+template class ObjectCache<PodImages>;
 
 }  // namespace p2p::kube

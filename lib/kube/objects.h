@@ -22,6 +22,7 @@ Result<nlohmann::json> parse_json(std::string_view text);
 // with that name. Null if there is no such field.
 const nlohmann::json& field_at(const nlohmann::json& object, std::string_view path);
 std::string text_at(const nlohmann::json& object, std::string_view path);
+const nlohmann::json& list_at(const nlohmann::json& object, std::string_view path);
 bool is_being_deleted(const nlohmann::json& object);
 
 struct Node {
@@ -33,6 +34,7 @@ struct Node {
   // Cordoned, being deleted, shutting down, or chosen for removal by an autoscaler.
   bool is_leaving = false;
   absl::Time created = absl::InfiniteFuture();
+  bool has_disk_pressure = false;
 };
 
 struct Pod {
@@ -48,8 +50,9 @@ struct Pod {
   absl::Time since = absl::InfiniteFuture();
 };
 
-// Objects by name, kept current by a list and then a watch. Call add_page() until it returns an
-// empty token, and then add_events() with the bytes of a watch that starts at version().
+// Objects by name, or by NAMESPACE/NAME if they have one, kept current by a list and then a watch.
+// Call add_page() until it returns an empty token, and then add_events() with the bytes of a watch
+// that starts at version().
 template <typename Object>
 class ObjectCache {
  public:

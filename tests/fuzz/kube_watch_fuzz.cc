@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "kube/cluster_plan.h"
+#include "kube/running_images.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   using namespace p2p::kube;
@@ -12,6 +13,13 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   ObjectCache<Pod> pods;
   (void)nodes.add_events(text);
   (void)pods.add_events(text);
+
+  ObjectCache<PodImages> images;
+  (void)images.add_events(text);
+  RunningImagesPlan running;
+  running.on_pods(images.objects());
+  P2P_CHECK(nlohmann::json::accept(nlohmann::json(*running.next({})).dump()));
+
   const std::vector<ModelVolume> models = {{"m", "/p", {"ns"}, {}}};
   std::vector<Plan> plans = {
       plan_labels(models, nodes.objects(), pods.objects(), {}),
