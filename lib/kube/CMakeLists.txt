@@ -4,6 +4,7 @@ find_package(nlohmann_json REQUIRED)
 add_library(p2p_kube_core STATIC
   cluster_plan.cc
   model_plan.cc
+  model_versions.cc
   node_plan.cc
   objects.cc
   running_images.cc

@@ -92,20 +92,34 @@ bool may_be_stale(const Pod& pod, const std::map<std::string, Node>& nodes, absl
 // Whether each workload on one node has a pod that is ready.
 using NodePods = std::map<std::string, bool>;
 
-json label_changes(const std::vector<ModelVolume>& models, const Node& node, const NodePods& pods) {
-  json changes = json::object();
-  for (const auto& [key, value] : node.labels)
-    if (key.starts_with(kModelLabelPrefix)) changes[key] = nullptr;
+using Labels = std::map<std::string, std::string>;
+
+// `versions` is null if the node's agent has not been polled.
+Labels wanted_labels(const std::vector<ModelVolume>& models, const Node& node, const NodePods& pods,
+                     const ModelVersions* versions) {
+  Labels wanted;
   for (const ModelVolume& model : models) {
     const auto pod = pods.find("p2p-model-" + model.name);
-    const char* state = pod == pods.end() ? "absent" : pod->second ? "ready" : "pending";
     const std::string key = std::string(kModelLabelPrefix) + model.name;
-    const auto label = node.labels.find(key);
-    if (label != node.labels.end() && label->second == state)
-      changes.erase(key);
-    else
-      changes[key] = state;
+    wanted[key] = pod == pods.end() ? "absent" : pod->second ? "ready" : "pending";
+    if (pod == pods.end()) continue;
+
+    const std::string version_key = key + std::string(kVersionLabelSuffix);
+    if (versions == nullptr) {
+      if (node.labels.contains(version_key)) wanted[version_key] = node.labels.at(version_key);
+    } else if (versions->contains(model.name)) {
+      wanted[version_key] = versions->at(model.name);
+    }
   }
+  return wanted;
+}
+
+json label_changes(const Node& node, const Labels& wanted) {
+  json changes = json::object();
+  for (const auto& [key, value] : node.labels)
+    if (key.starts_with(kModelLabelPrefix) && !wanted.contains(key)) changes[key] = nullptr;
+  for (const auto& [key, value] : wanted)
+    if (!node.labels.contains(key) || node.labels.at(key) != value) changes[key] = value;
   return changes;
 }
 
@@ -217,17 +231,21 @@ Plan plan_taints(const std::string& taint, absl::Time overdue,
 }
 
 Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
-                 const std::map<std::string, Pod>& pods, absl::Time now) {
+                 const std::map<std::string, Pod>& pods, absl::Time now,
+                 const std::map<std::string, ModelVersions>& versions) {
   std::map<std::string, NodePods> by_node;
   for (const auto& [name, pod] : pods)
     by_node[pod.node][pod.workload] |= pod.is_ready && !may_be_stale(pod, nodes, now);
   Plan plan;
-  for (const auto& [name, node] : nodes)
-    if (const json labels = label_changes(models, node, by_node[name]); !labels.empty())
+  for (const auto& [name, node] : nodes) {
+    const ModelVersions* polled = versions.contains(name) ? &versions.at(name) : nullptr;
+    const json labels = label_changes(node, wanted_labels(models, node, by_node[name], polled));
+    if (!labels.empty())
       plan.changes.push_back({Change::Kind::kMergePatch,
                               "/api/v1/nodes/" + name,
                               {{"metadata", {{"labels", labels}}}},
                               absl::StrCat("label the node ", name, " with ", json_line(labels))});
+  }
   return plan;
 }
 

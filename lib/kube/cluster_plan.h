@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "base/json_fields.h"
+#include "kube/model_versions.h"
 #include "kube/objects.h"
 
 namespace p2p::kube {
@@ -13,6 +14,9 @@ namespace p2p::kube {
 // Followed by a model's name. The value is "ready", "pending", or "absent" if the node has no pod
 // of that model.
 inline constexpr std::string_view kModelLabelPrefix = "p2p-model/";
+// Follows that key in the label with the model's version. A model's name has no dot. The shared
+// prefix lets any version of the controller remove the label, also after a rollback.
+inline constexpr std::string_view kVersionLabelSuffix = ".version";
 
 struct Change {
   enum class Kind {
@@ -74,9 +78,11 @@ inline constexpr absl::Duration kStalePodTime = absl::Minutes(2);
 Plan plan_taints(const std::string& taint, absl::Time overdue,
                  const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods,
                  absl::Time now);
-// Labels each node with the state of the models.
+// Labels each node with the state and the version of the models. A node that is not in `versions`
+// keeps the version labels of the models whose pods it has.
 Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
-                 const std::map<std::string, Pod>& pods, absl::Time now);
+                 const std::map<std::string, Pod>& pods, absl::Time now,
+                 const std::map<std::string, ModelVersions>& versions = {});
 
 struct ChartObject {
   std::string title, path;                            // the title is like "DaemonSet p2p-agent"

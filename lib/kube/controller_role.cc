@@ -7,6 +7,7 @@
 #include "kube/work_queue.h"
 #include "net/log.h"
 #include "net/loop.h"
+#include "origin/document.h"
 
 namespace p2p::kube {
 namespace {
@@ -15,6 +16,10 @@ namespace {
 constexpr Duration kPollInterval = std::chrono::seconds(3);
 // With many claims the interval grows by this much for each.
 constexpr Duration kPollTimePerClaim = std::chrono::milliseconds(200);
+// Each agent is polled for its models' versions at this interval. In a large cluster the interval
+// is longer, so that the polls are this far apart.
+constexpr Duration kVersionInterval = std::chrono::seconds(10);
+constexpr Duration kVersionPollSpacing = std::chrono::milliseconds(50);
 // A warning stays in the report for several probes, so that it becomes an event.
 constexpr Duration kWarningTime = std::chrono::seconds(30);
 
@@ -23,12 +28,14 @@ struct ControllerSettings {
   Duration taint_timeout{};                      // 0: none
   bool edits_nodes = false;
   std::vector<ModelVolume> models;
+  int metrics_port = 0;  // of the agents; 0: their models' versions are not read
   std::vector<ChartObject> objects;
   std::string cleanup;  // for an uninstall: the path of that DaemonSet, if there is one
   Duration timeout{};   // of an uninstall
   friend void json_fields(auto& f, ControllerSettings& r) {
     P2P_KEYS(kRequired, credentials, pods, edits_nodes);
-    P2P_KEYS(kOptional, startup_taint, taint_timeout, models, objects, cleanup, timeout);
+    P2P_KEYS(kOptional, startup_taint, taint_timeout, models, metrics_port, objects, cleanup,
+             timeout);
   }
 };
 
@@ -98,8 +105,51 @@ class Controller : public Role {
     add(Priority::kTaint, plan_taints(settings_.startup_taint, overdue, *nodes,
                                       pods ? pods->get() : nullptr, absl::Now()));
     if (!pods) return pods.error();
-    add(Priority::kLabel, plan_labels(settings_.models, *nodes, **pods, absl::Now()));
+    const auto versions = poll_versions(**pods, wanted);
+    add(Priority::kLabel, plan_labels(settings_.models, *nodes, **pods, absl::Now(), versions));
     return {};
+  }
+
+  // Adds the jobs that poll the agents, and returns their results so far, by node.
+  std::map<std::string, ModelVersions> poll_versions(const std::map<std::string, Pod>& pods,
+                                                     Jobs& wanted) {
+    if (settings_.metrics_port == 0) return {};
+    const auto polls = plan_version_polls(pods, settings_.metrics_port);
+    const Duration interval =
+        std::max<Duration>(kVersionInterval, std::ssize(polls) * kVersionPollSpacing);
+    for (const auto& each : polls)
+      wanted[{Priority::kVersionPoll, each.first}] = [this, each, interval] {
+        poll_agent(each.first, each.second);
+        return JobResult{.pause = interval};
+      };
+
+    const std::lock_guard lock(mutex_);
+    std::erase_if(polled_, [&](const auto& each) { return !polls.contains(each.first); });
+    std::map<std::string, ModelVersions> versions;
+    for (const auto& [key, found] : polled_)
+      versions[polls.at(key).node] = found.value_or(ModelVersions());
+    return versions;
+  }
+
+  // An agent that runs and does not respond may install another version, so its node loses the
+  // labels. A firewall can cause that, and must not make the controller unready.
+  void poll_agent(const std::string& key, const VersionPoll& poll) {
+    const Result<ModelVersions> found = read_versions(poll.url);
+    const std::lock_guard lock(mutex_);
+    const bool has_warned = polled_.contains(key) && !polled_.at(key);
+    if (!found && !has_warned)
+      net::log_warn("cannot read the versions of the models on the node " + poll.node + ": " +
+                    found.error().message);
+    polled_[key] = found ? std::optional(*found) : std::nullopt;
+  }
+
+  Result<ModelVersions> read_versions(const std::string& url) {
+    P2P_ASSIGN(const origin::Document response,
+               origin::get_document(agents_, {.url = url, .follows_redirects = false},
+                                    kRequestTimeout, stop_));
+    if (response.answer.status != 200)
+      return io_error(url, " responded with ", response.answer.status);
+    return parse_model_versions(response.body);
   }
 
   Result<JobResult> apply(const Change& change, Attempt& attempt) {
@@ -155,6 +205,10 @@ class Controller : public Role {
   std::optional<Watch<Pod>> pods_;
   Jobs polls_;
   Duration poll_interval_ = kPollInterval;
+  origin::Client agents_{origin::ClientOptions{
+      .connect_time = kRequestTimeout, .stall_time = kRequestTimeout, .uses_proxies = false}};
+  std::mutex mutex_;                                            // for polled_
+  std::map<std::string, std::optional<ModelVersions>> polled_;  // by poll; nothing if it has failed
   WorkQueue queue_;
   std::map<JobKey, std::future<JobResult>> running_;  // last, since its destructor awaits the jobs
 };

@@ -13,6 +13,7 @@
 #include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/cache/entry_record.h"
+#include "kube/model_versions.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
 #include "os/private_file.h"
@@ -80,6 +81,20 @@ Status add_fingerprint(Hasher& hasher, const fs::path& path) {
   return {};
 }
 
+// A withdrawn version has no sample, since new pods do not get it.
+void add_versions(http::MetricsText& metrics, const fs::path& folder) {
+  metrics.gauge(kModelVersionMetric,
+                "1 for the version of a model of the Helm chart that new pods get.");
+  const auto names = names_in(folder);
+  if (!names) return;  // the models' pods report an unusable folder
+  for (const std::string& name : *names) {
+    const auto target = target_of(folder / name);
+    if (name.starts_with('.') || !target || target->parent_path() != ".versions") continue;
+    const std::string version = target->filename().string().substr(0, kModelVersionDigits);
+    metrics.sample(1, {{"model", name}, {"version", version}});
+  }
+}
+
 bool is_real_folder(const fs::path& path) {
   std::error_code ignored;
   return fs::is_directory(fs::symlink_status(path, ignored));
@@ -132,6 +147,8 @@ Result<Fd> ModelFolder::mark_failing(const std::string& model) const {
 }
 
 void ModelFolder::add_metrics(http::MetricsText& metrics) const {
+  add_versions(metrics, folder_);
+
   metrics.gauge("p2p_agent_model_failing", "1 while a model of the Helm chart cannot be fetched.");
   const auto models = names_in(folder_ / ".failing");
   if (!models) return;  // the models' pods report an unusable folder

@@ -95,6 +95,7 @@ Node Node::of(const json& object) {
 Pod Pod::of(const json& object) {
   Pod pod{labels_of(object)["app.kubernetes.io/name"], text_at(object, "spec.nodeName")};
   if (pod.node.empty()) pod.node = intended_node(object);
+  pod.node_address = text_at(object, "status.hostIP");
   if (is_being_deleted(object)) return pod;
   const json& containers = list_at(object, "status.containerStatuses");
   const auto has_started = [](const json& status) { return field_at(status, "started") == true; };

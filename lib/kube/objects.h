@@ -48,6 +48,7 @@ struct Pod {
   // When it was created, started or turned Ready, whichever was last. A pod can outlive its Node,
   // so its status says nothing about a Node that was created later.
   absl::Time since = absl::InfiniteFuture();
+  std::string node_address = {};
 };
 
 // Objects by name, or by NAMESPACE/NAME if they have one, kept current by a list and then a watch.

@@ -45,8 +45,9 @@ void WorkQueue::on_ended(const JobKey& key, JobResult result, Time now) {
   // A retry that succeeds is free, so that a backlog clears quickly after an outage.
   if (entry.last.has_failed && !result.has_failed) budget.spent_until -= kRetrySpacing;
   // An edit backs off after a success too: a mutating webhook may have dropped it.
-  entry.attempts = key.first == Priority::kPoll && !result.has_failed ? 0 : entry.attempts + 1;
-  if (key.first != Priority::kPoll && !result.has_failed) ++entry.successes;
+  const bool is_poll = key.first == Priority::kPoll || key.first == Priority::kVersionPoll;
+  entry.attempts = is_poll && !result.has_failed ? 0 : entry.attempts + 1;
+  if (!is_poll && !result.has_failed) ++entry.successes;
   entry.due = now + std::max(result.pause, kJobBackoff.after(entry.attempts));
   entry.last = std::move(result);
 }

@@ -21,7 +21,7 @@ inline constexpr Duration kRetrySpacing = std::chrono::milliseconds(200);
 inline constexpr unsigned kMaxFutileEdits = 5;
 
 // The most urgent first. A poll is wanted for ever, and an edit until a watch shows its effect.
-enum class Priority { kTaint, kPoll, kLabel };
+enum class Priority { kTaint, kPoll, kLabel, kVersionPoll };
 using JobKey = std::pair<Priority, std::string>;
 
 struct JobResult {

@@ -22,8 +22,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
 
   const std::vector<ModelVolume> models = {{"m", "/p", {"ns"}, {}}};
   std::vector<Plan> plans = {
-      plan_labels(models, nodes.objects(), pods.objects(), {}),
+      plan_labels(models, nodes.objects(), pods.objects(), {}, {{"n", parse_model_versions(text)}}),
       plan_taints("start", absl::UnixEpoch(), nodes.objects(), &pods.objects(), {})};
+  (void)plan_version_polls(pods.objects(), 1);
   if (const auto event = parse_json(text.substr(0, text.find('\n')))) {
     const Observed object(std::in_place, field_at(*event, "object"));
     (void)nodes.add_page(*object);
