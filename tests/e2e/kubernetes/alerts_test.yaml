@@ -173,7 +173,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "The store's disk on a has 2GiB free, less than --min-free."}
+            exp_annotations: {summary: "The store's disk on a has 2GiB free, less than its reserve. Remove pins, replicas or other files."}
       - {alertname: P2pDiskBelowReserve, eval_time: 31m, exp_alerts: []}
 
   - name: a disk without a reserve is almost full

@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import socket
+import socketserver
 import stat
 import subprocess
 import sys
@@ -352,7 +353,10 @@ class Setup(Kubernetes):
 
 
 class MockApi(MockServer):
-    """Has the node n1, for a get, a list and a watch. `node` is its object, None if it was deleted, or the status of a failure."""
+    """Has the node n1, for a get, a list and a watch. `node` is its object, None if it was deleted, or the status of a failure.
+
+    `pods` has the pods of that node, or the status of a failure.
+    """
 
     class Handler(MockHandler):
         def do_GET(self):
@@ -363,7 +367,11 @@ class MockApi(MockServer):
             node, version = server.node, {"resourceVersion": str(server.version)}
             status = 401 if self.headers["Authorization"] != "Bearer token" else node if isinstance(node, int) else 200
             items = [{**node, "metadata": {"name": "n1", **version, **node.get("metadata", {})}}] if isinstance(node, dict) else []
-            if self.path == "/api/v1/nodes/n1":
+            if self.path.startswith("/api/v1/pods?fieldSelector=spec.nodeName%3Dn1&"):
+                server.pod_requests.append(self.path)
+                status = server.pods if isinstance(server.pods, int) else 200
+                body = {"type": "ERROR", "object": {"code": 410}} if "watch=true" in self.path else {"metadata": version, "items": server.pods}
+            elif self.path == "/api/v1/nodes/n1":
                 status, body = (404, {}) if node is None else (status, items and items[0])
             elif "watch=true" in self.path:
                 body = {"type": "MODIFIED", "object": items[0]} if items else {"type": "ERROR", "object": {"code": 410}}
@@ -374,6 +382,7 @@ class MockApi(MockServer):
     def __init__(self, test, tls):
         super().__init__(self.Handler, tls=tls)
         self.node, self.version, self.changed = {}, 1, threading.Condition()
+        self.pods, self.pod_requests = [], []
         test.addCleanup(self.close)
         test.addCleanup(self.set_node, 503)
 
@@ -382,12 +391,13 @@ class MockApi(MockServer):
             self.node, self.version = node, self.version + 1
             self.changed.notify_all()
 
+    def set_pods(self, pods):
+        self.pods = pods
+        self.set_node(self.node)
 
-@needs("openssl")
-class Drain(Kubernetes):
+
+class NodePod(Kubernetes):
     """The other containers of an agent's pod, with a mock of the API server."""
-
-    CORDONED = {"spec": {"unschedulable": True}}
 
     def setUp(self):
         super().setUp()
@@ -397,6 +407,78 @@ class Drain(Kubernetes):
         self.api = MockApi(self, tls)
         self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(self.api.server_port))
         self.pod = pod_named(manifest("agent.yaml"), "p2p-agent")
+
+
+@needs("openssl")
+class RunningImages(NodePod):
+    """A proxy in front of the agent records the requests that name the running images."""
+
+    def setUp(self):
+        super().setUp()
+        agent = self.start("agent", "--store", "store", "--socket", "real.sock", "--listen", "127.0.0.1:0")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        requests, real = [], str(self.folder / "real.sock")
+
+        class Recorder(socketserver.StreamRequestHandler):
+            def handle(self):
+                line = self.rfile.readline()
+                if json.loads(line)["op"] == "images_running":
+                    requests.append(json.loads(line))
+                    self.wfile.write(b'{"event": "done"}\n')
+                    return
+                with socket.socket(socket.AF_UNIX) as upstream:
+                    upstream.connect(real)
+                    upstream.sendall(line)
+                    self.wfile.write(upstream.makefile("rb").readline())
+
+        (self.folder / "node/run/p2p").mkdir(parents=True)
+        server = socketserver.UnixStreamServer(str(self.folder / "node/run/p2p/agent.sock"), Recorder)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        self.requests = requests
+
+    def await_request(self, loop, names, disk_pressure=False):
+        images = [{"name": name, "digest": f"sha256:{'a' * 64}"} for name in names]
+        wait_until(lambda: any((each["images"], each["disk_pressure"]) == (images, disk_pressure) for each in self.requests), f"{names} run", loop)
+        self.requests.clear()
+
+    @staticmethod
+    def running(namespace, name):
+        return {"metadata": {"namespace": namespace, "name": "web-0"}, "spec": {"containers": [{"name": "main", "image": name}]},
+                "status": {"phase": "Running", "containerStatuses": [{"name": "main", "imageID": f"app@sha256:{'a' * 64}"}]}}
+
+    def test_the_agent_learns_of_pods_and_disk_pressure_and_an_outage_releases_nothing(self):
+        self.api.set_pods([self.running("a", "a:1"), self.running("b", "b:1")])
+        loop = self.start_container(self.pod, "node")
+        self.await_request(loop, ["a:1", "b:1"])
+        self.assertIn("&resourceVersion=0", self.api.pod_requests[0])
+
+        self.api.set_pods([self.running("a", "a:1")])
+        self.api.set_node({"status": {"conditions": [{"type": "DiskPressure", "status": "True"}]}})
+        self.await_request(loop, ["a:1"], True)
+
+        self.api.set_pods(500)
+        loop.wait_line(loop.err, lambda line: "keeping the last known images" in line)
+        self.requests.clear()
+        self.await_request(loop, ["a:1"], True)
+        self.await_report(loop, "^ok$", "pod/report")
+
+    def test_nothing_is_sent_before_the_first_list_and_a_missing_permission_is_reported(self):
+        self.api.set_pods(403)
+        loop = self.start_container(self.pod, "node")
+        self.await_report(loop, "cannot watch /api/v1/pods: .* 403", "pod/report")
+        self.assertEqual(self.requests, [])
+        self.api.set_pods([])
+        self.await_request(loop, [])
+
+
+@needs("openssl")
+class Drain(NodePod):
+    CORDONED = {"spec": {"unschedulable": True}}
+
+    def setUp(self):
+        super().setUp()
         self.marker = self.folder / "node/var/lib/p2p/state/drained-by-hook"
 
     def pre_stop(self):
@@ -625,7 +707,7 @@ class Chart(Rendering):
         for values, seconds in (({}, 285), ({"agent": {"drain": {"timeoutSeconds": 600}}}, 645), ({"zoneLabel": ""}, 30),
                                 ({"zoneLabel": "", "agent": {"drain": {"enabled": True}}}, 285), ({"agent": {"drain": {"enabled": False}}}, 30)):
             with self.subTest(**values):
-                documents, drains = self.render(values), seconds > 30
+                documents, drains = self.render({**values, "store": {"keepRunningImages": False}}), seconds > 30
                 pod = pod_named(documents, "p2p-agent")
                 agent, _ = pod["containers"]
                 self.assertEqual(pod["terminationGracePeriodSeconds"], seconds)
@@ -651,6 +733,89 @@ class Chart(Rendering):
             missing = "tracker.persistence.size" if tracker else "tracker.persistence"
             self.assertEqual(self.render(values, f"--set=agent.drain=null,{missing}=null"), self.render(values))
 
+    def test_values_that_version_0_8_lacks_have_their_defaults_after_reuse_values(self):
+        values = {"clusterKey": {"existingSecret": "mine"}, "uninstallHooks": True, "models": EVERYTHING["models"]}
+        missing = ["commonLabels", "extraRegistries", "controller", "helperResources", "store.minSize", "store.criticalFree",
+                   "store.keepRunningImages", "agent.nodeResources", "containerd.resources",
+                   *(f"{workload}.{key}" for workload in ("agent", "containerd", "tracker")
+                     for key in ("podLabels", "affinity", "updateStrategy", "extraVolumes", "extraVolumeMounts"))]
+        self.assertEqual(self.render(values, "--is-upgrade", *(f"--set={key}=null" for key in missing)), self.render(values, "--is-upgrade"))
+
+    def test_the_exempt_share_and_the_critical_reserve_reach_the_agent(self):
+        for store, expected in (({}, ["10%", "12%"]), ({"minSize": 0, "criticalFree": 0}, ["0", "0"]),
+                                ({"minSize": "5GiB", "criticalFree": "17%"}, ["5GiB", "17%"])):
+            pod = pod_named(self.render({"store": store}), "p2p-agent")
+            self.assertEqual([value_of("--min-size", pod), value_of("--critical-free", pod)], expected)
+
+    def test_pods_are_read_only_to_keep_running_images(self):
+        for values, reads in (({}, True), ({"store": {"keepRunningImages": False}}, False), ({"mirror": {"enabled": False}}, False)):
+            with self.subTest(**values):
+                documents = self.render({"zoneLabel": "", **values})
+                rules = [rule for each in documents if each["metadata"]["name"] == "p2p-agent" for rule in each.get("rules", [])]
+                self.assertEqual(rules, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list", "watch"]}] * reads)
+                pod = pod_named(documents, "p2p-agent")
+                self.assertEqual([each["name"] for each in containers_of(pod) if "credentials" in str(each["volumeMounts"])], ["node"] * reads)
+                settings = json.loads(pod["containers"][1]["args"][-1])
+                self.assertEqual(("pod_credentials" in settings, bool(settings.get("credentials"))), (reads, False))
+
+    def test_extra_registries_add_to_the_list_and_replace_entries_of_their_hosts(self):
+        extra = ["a.example", "docker.io=https://cache.example"]
+        default = value_of("--registry", pod_named(self.render({}), "p2p-agent")).split(",")
+        for listed, kept in (([], [each for each in default if each != "docker.io"]), (["b.example", "a.example=http://a"], ["b.example"])):
+            documents = self.render({"registries": listed, "extraRegistries": extra, "servePrivate": ["a.example"]})
+            for name in ("p2p-agent", "p2p-containerd"):
+                self.assertEqual(value_of("--registry", pod_named(documents, name)).split(","), kept + extra)
+
+    def test_common_labels_are_on_every_object_and_pod_and_in_no_selector(self):
+        for values in (EVERYTHING, NOTHING):
+            plain = self.render(values, "--is-upgrade")
+            labelled = self.render({**values, "commonLabels": {"team": "007", "release": "all"}}, "--is-upgrade")
+            for before, after in zip(plain, labelled, strict=True):
+                spec = after.get("spec", {})
+                for each in (after, spec.get("template", after)):
+                    self.assertEqual(each["metadata"]["labels"]["team"], "007", after["metadata"])
+                self.assertLessEqual(before["metadata"]["labels"].items(), after["metadata"]["labels"].items())
+                self.assertEqual(spec.get("selector"), before.get("spec", {}).get("selector"))
+
+    def test_each_workload_takes_its_own_usual_values(self):
+        def usual(name):
+            return {"podLabels": {"own": name}, "resources": {"requests": {"cpu": "3", "memory": "1Gi"}, "limits": {"memory": f"{len(name)}Gi"}},
+                    "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": name}]}},
+                    "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": len(name)}},
+                    "extraVolumes": [{"name": name, "emptyDir": {}}], "extraVolumeMounts": [{"name": name, "mountPath": "/extra"}]}
+
+        names = ("agent", "containerd", "tracker", "controller")
+        documents = self.render({**{name: usual(name) for name in names}, "models": [{"name": "m", "source": "hf://a/b", **usual("model-m")}]})
+        for name in (*names, "model-m"):
+            spec = next(each["spec"] for each in documents if each["metadata"]["name"] == f"p2p-{name}" and pod_of(each))
+            pod = spec["template"]["spec"]
+            self.assertEqual({"podLabels": {"own": spec["template"]["metadata"]["labels"]["own"]}, "resources": pod["containers"][0]["resources"],
+                              "affinity": pod["affinity"], "updateStrategy": spec.get("updateStrategy") or spec["strategy"],
+                              "extraVolumes": pod["volumes"][-1:], "extraVolumeMounts": pod["containers"][0]["volumeMounts"][-1:]}, usual(name))
+
+    def test_the_other_containers_take_resources(self):
+        documents = self.render({"uninstallHooks": True, "helperResources": {"limits": {"memory": "1Gi"}},
+                                 "agent": {"nodeResources": {"limits": {"memory": "2Gi"}}}})
+        limits = {each["name"]: each["resources"]["limits"]["memory"] for name in ("p2p-agent", "p2p-cleanup", "p2p-await-cleanup")
+                  for each in containers_of(pod_named(documents, name))}
+        self.assertEqual(limits, {"agent": "512Mi", "node": "2Gi", **dict.fromkeys(("owner", "prepare", "containerd", "done", "await"), "1Gi")})
+
+    def test_a_node_affinity_narrows_that_of_the_agents_also_for_a_models_volume(self):
+        def any_of(*terms):
+            terms = [{"matchExpressions": [{"key": key, "operator": "Exists"} for key in keys]} for keys in terms]
+            return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}
+
+        for agent in (any_of("a", "b"), {"affinity": any_of("a", "b")}):
+            models = [{"name": "m", "source": "hf://a/b", "affinity": any_of("x", "y")}, {"name": "n", "source": "hf://a/b"}]
+            documents = self.render({"agent": agent, "containerd": {"affinity": any_of("c")}, "tracker": {"affinity": any_of("t")},
+                                     "models": models, "uninstallHooks": True})
+            for name, terms in (("agent", "a b"), ("cleanup", "a b"), ("containerd", "ac bc"), ("model-m", "ax ay bx by"), ("model-n", "a b")):
+                self.assertEqual(pod_named(documents, f"p2p-{name}")["affinity"], any_of(*terms.split()), name)
+            self.assertEqual(set(pod_named(documents, "p2p-tracker")["affinity"]), {"nodeAffinity", "podAntiAffinity"})
+            volume = json.loads(value_of("controller", pod_named(documents, "p2p-controller")))["models"][0]
+            self.assertEqual(["".join(each["key"] for each in term["matchExpressions"][2:]) for term in volume["node_terms"]],
+                             ["ax", "ay", "bx", "by"])
+
     def test_images_from_0_8_0_on_are_accepted(self):
         for name in ("a.example/p2p:0.8.0", "a.example/p2p:0.10.0"):
             self.assertIn(f'image: "{name}"', self.helm({"image": name}).stdout)
@@ -660,7 +825,7 @@ class Chart(Rendering):
                                  ({"image": f"a.example/p2p:v0.7.0@sha256:{'0' * 64}"}, "p2p before 0.8.0"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
-                                 ({"servePrivate": ["a.example"]}, "add it to registries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),
+                                 ({"servePrivate": ["a.example"]}, "add it to extraRegistries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),
                                  ({"servePrivate": ["ghcr.io"], "mirror": {"enabled": False}}, "needs mirror.enabled"),
                                  ({"uniformAccess": ["s3://bucket/data"]}, "a prefix that ends in"),
                                  ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
@@ -674,6 +839,12 @@ class Chart(Rendering):
                                  ({"store": {"maxIdle": "long"}}, "not a duration"), ({"containerd": {"hostsDir": "hosts"}}, "absolute path"),
                                  ({"registries": ["*"]}, "two fixed labels"), ({"agent": {"ports": {"grants": 7947}}}, "are both 7947"),
                                  ({"agent": {"drain": {"timeoutSeconds": 0}}}, "timeoutSeconds"),
+                                 ({"store": {"minSize": "100%"}}, "store.minSize"), ({"store": {"criticalFree": "much"}}, "store.criticalFree"),
+                                 ({"extraRegistries": ["https://a.example"]}, "extraRegistries[0] must be a host"),
+                                 ({"commonLabels": {"app.kubernetes.io/name": "a"}}, "commonLabels cannot set"),
+                                 ({"tracker": {"podLabels": {"app.kubernetes.io/part-of": "a"}}}, "tracker.podLabels cannot set"),
+                                 ({"agent": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}, "cannot have a maxSurge"),
+                                 ({"agent": {"nodeAffinity": {"a": 1}, "affinity": {"nodeAffinity": {"a": 1}}}}, "set only one"),
                                  ({"tracker": {"persistence": {"size": "1GiB"}}}, "not a Kubernetes quantity"),
                                  ({"agent": {"resources": {"limit": {}}}}, "limit"),
                                  ({"tracker": {"resources": {"limits": {"memroy": 1}}}}, "memroy"),
@@ -692,13 +863,13 @@ class MockCluster(MockHandler):
         if "watch=true" in self.path:
             test.ended.wait()
         elif "?" in self.path:
-            self.respond_json(200, {"metadata": {"resourceVersion": "1"}, "items": test.nodes if "/nodes?" in self.path else []})
+            self.respond_json(200, {"metadata": {"resourceVersion": "1"}, "items": test.nodes if "/nodes?" in self.path else test.pods})
         else:
             self.respond_json(200, test.objects.get(tuple(self.path.split("/")[-2:]), {}))
 
     def do_PATCH(self):
-        self.read_body()
         name = self.path.split("/")[-1]
+        self.server.test.last_patch = json.loads(self.read_body())
         self.server.test.patches.append(name)
         if name == "hanging":
             self.server.test.ended.wait()
@@ -712,7 +883,7 @@ class MockCluster(MockHandler):
 class Controller(Rendering):
     def setUp(self):
         super().setUp()
-        self.nodes, self.patches, self.ended = [], [], threading.Event()
+        self.nodes, self.pods, self.patches, self.last_patch, self.ended = [], [], [], None, threading.Event()
         self.trusted = self.write("pod/credentials/token", "token").with_name("ca.crt")
         make_certificate(self.trusted, self.folder / "api.key")
         tls = (self.trusted, self.folder / "api.key")
@@ -762,6 +933,36 @@ class Controller(Rendering):
         self.await_report(controller, "DaemonSet p2p-agent differs .*agent.image.*DaemonSet p2p-model-m differs .*P2P_LINK", "pod/state")
         self.assertNotRegex((self.folder / "pod/state/status").read_text(), "p2p-tracker|hf://")
 
+    def test_the_version_label_follows_the_node_and_goes_if_its_agent_does_not_respond(self):
+        def install(target):
+            (claims / "next").symlink_to(target)
+            (claims / "next").rename(claims / "m")
+
+        def await_label(value):
+            wait_until(lambda: self.last_patch == {"metadata": {"labels": {"p2p-model/m.version": value}}}, f"the label is {value}", controller)
+
+        claims = self.folder / "node/var/lib/p2p/claims"
+        claims.mkdir(parents=True)
+        install(f".versions/{'1' * 64}")
+        agent = self.start("agent", "--store", claims.with_name("store"), "--socket", "agent.sock", "--listen", "127.0.0.1:0",
+                           "--metrics", f"127.0.0.1:{self.ports[7948]}")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        self.nodes = [{"metadata": {"name": "n1", "labels": {"p2p-model/m": "pending", "p2p-model/m.version": "old"},
+                                    "creationTimestamp": "2020-01-01T00:00:00Z"}}]
+        self.pods = [{"metadata": {"name": name, "labels": {"app.kubernetes.io/name": name}}, "spec": {"nodeName": "n1"},
+                      "status": {"hostIP": "127.0.0.1", "containerStatuses": [{"started": True}]}} for name in ("p2p-agent", "p2p-model-m")]
+        controller = self.start_controller(models=[{"name": "m", "source": "hf://org/m"}], agent={"ports": {"metrics": self.ports[7948]}})
+        await_label("1" * 12)
+        install(f".versions/{'2' * 64}")
+        await_label("2" * 12)
+
+        install(f".withdrawn/{'2' * 64}")
+        self.assertNotIn("p2p_agent_model_version{", get(self.ports[7948], "/metrics")[1])
+        agent.stop()
+        controller.wait_line(controller.err, lambda line: "cannot read the versions of the models on the node n1" in line)
+        await_label(None)
+        self.assertNotIn("versions", (self.folder / "pod/state/status").read_text())
+
     def test_an_uninstall_removes_labels_and_ends_in_spite_of_a_hanging_node(self):
         self.nodes = [{"metadata": {"name": name, "labels": {"p2p-model/m": "ready"}}} for name in ("hanging", "working")]
         values = {"uninstallHooks": True, "containerd": {"setup": False}, "models": EVERYTHING["models"]}
@@ -804,6 +1005,8 @@ class Volumes(Rendering):
         origin.replace(self.random_file("weights", 100_000))
         self.await_file(model, source)
         self.assertEqual((self.claims / "llama/weights").stat().st_nlink, 2)
+        version = (self.claims / "llama").resolve().name[:12]
+        self.assertIn(f'p2p_agent_model_version{{model="llama",version="{version}"}} 1', get(self.ports[7948], "/metrics")[1])
         self.assertEqual((model.stop(), len(os.listdir(self.claims / ".versions"))), (OK, 2))
         self.write("pod/models/names", "")
         loop = self.start_container(pod_named(self.documents, "p2p-agent"), "node")

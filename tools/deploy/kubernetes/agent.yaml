@@ -31,6 +31,7 @@ metadata:
     app.kubernetes.io/part-of: p2p
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]} # RBAC cannot limit this to the pods of one node
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -54,8 +55,7 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: p2p-agent}
-  updateStrategy:
-    rollingUpdate: {maxUnavailable: 10%}
+  updateStrategy: {"rollingUpdate":{"maxUnavailable":"10%"}}
   template:
     metadata:
       labels:
@@ -84,9 +84,7 @@ spec:
           image: "registry.example/p2p:0.9.0"
           imagePullPolicy: IfNotPresent
           command: [sh, -c, "chown 10001:10001 /var/lib/p2p /run/p2p && chmod 750 /var/lib/p2p"]
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false
@@ -101,9 +99,7 @@ spec:
           args: [kubernetes, prepare, "{\"bundle\":\"/config/ca.crt\",\"certificates\":[\"/etc/ssl/certs/ca-certificates.crt\",\"/certificates/ca.crt\",\"/host/etc/ssl/certs/ca-certificates.crt\",\"/host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem\"],\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsNonRoot: true
             runAsUser: 10001
@@ -122,6 +118,7 @@ spec:
           args: [
             agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock,
             --max-size, "100GiB", --max-idle, "30d", --min-free, "20%", --replica-space, "20GiB",
+            --min-size, "10%", --critical-free, "12%",
             --listen, ":7947", --advertise, "[$(NODE_ADDRESS)]:7947", --metrics, "[$(NODE_ADDRESS)]:7948",
             --tracker, "p2p-tracker.p2p.svc:7000",
             --config, /config/agent.toml,
@@ -174,15 +171,13 @@ spec:
         - name: node
           image: "registry.example/p2p:0.9.0"
           imagePullPolicy: IfNotPresent
-          args: [--log-format, json, kubernetes, node, "{\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"drain_timeout\":240,\"follows_zone\":true,\"models\":\"/models/names\",\"proc\":\"/host/proc\",\"report\":\"/state/status\",\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
+          args: [--log-format, json, kubernetes, node, "{\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"drain_timeout\":240,\"follows_zone\":true,\"models\":\"/models/names\",\"pod_credentials\":\"/credentials\",\"proc\":\"/host/proc\",\"report\":\"/state/status\",\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
           readinessProbe:
             exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
             timeoutSeconds: 5
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 256Mi}
+          resources: {"limits":{"memory":"256Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsNonRoot: true
             runAsUser: 10001

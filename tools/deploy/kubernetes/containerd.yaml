@@ -13,8 +13,7 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: p2p-containerd}
-  updateStrategy:
-    rollingUpdate: {maxUnavailable: 10%}
+  updateStrategy: {"rollingUpdate":{"maxUnavailable":"10%"}}
   template:
     metadata:
       labels:
@@ -47,9 +46,7 @@ spec:
           readinessProbe:
             exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
             timeoutSeconds: 5
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext: {runAsUser: 0, privileged: true, readOnlyRootFilesystem: true}
           volumeMounts:
             - {name: state, mountPath: /state}

@@ -34,9 +34,9 @@ spec:
   template:
     metadata:
       labels:
+        app.kubernetes.io/component: tracker
         app.kubernetes.io/name: p2p-tracker
         app.kubernetes.io/part-of: p2p
-        app.kubernetes.io/component: tracker
       annotations:
         prometheus.io/port: "9090"
         prometheus.io/scrape: "true"

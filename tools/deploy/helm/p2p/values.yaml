@@ -3,6 +3,12 @@ image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: pull-secret}]
 
+# For the chart's objects and pods. Selectors do not use them.
+commonLabels: {}
+
+# These workloads all take the six values that `agent` describes, from podLabels to extraVolumeMounts:
+# agent, containerd, tracker, controller, and each entry of models.
+
 clusterKey:
   # A Secret with the entry cluster.key, from `p2p keygen`. Without it the chart generates the Secret p2p-cluster, unless that exists.
   # Set it wherever the chart is rendered without access to the cluster, as by Argo CD: each rendering would generate another key.
@@ -16,6 +22,8 @@ operators: []
 # "*.DOMAIN" stands for all registries below a domain, and p2p.invalid for the images of `p2p images import`.
 # Empty: the well-known public registries, and that of `image`.
 registries: []
+# More registries, in the same form. They add to that list, also to the default one, and replace its entries for the same hosts.
+extraRegistries: []
 # Mirrored registries, each as HOST, whose private images are served without a login while that registry is down.
 # Every pod can then run any such image that the agents have recorded and stored (docs/images.md). It needs the cluster key.
 servePrivate: []
@@ -40,7 +48,18 @@ store:
   path: /var/lib/p2p # a folder of the node that only p2p uses; it is given to user 10001
   maxSize: 100GiB
   maxIdle: 30d
-  minFree: 20%
+  # These three are each a size, a percentage of the disk, or 0 for none.
+  minFree: 20% # the agent evicts to keep this much of the disk free
+  # Unpinned contents up to this size are exempt from minFree, since the kubelet lets a long-lived node stay 80 to 85 % full.
+  # While the Node has DiskPressure, the agent still evicts until four fifths of minFree are free.
+  minSize: 10%
+  # Never given up: below it, the agent evicts everything unpinned. It passes a layer through if that and the runtime's own copy would not
+  # leave this much free, and refuses pins, models and replicas. Keep it above the kubelet's eviction threshold, which is 10% on the usual
+  # managed clusters. A kubelet with its built-in default evicts at imagefs.available<15%, so set 17% there.
+  criticalFree: 12%
+  # Keeps the images that pods on the node run against maxIdle, minFree and other images. It needs mirror.enabled.
+  # This lets the agents' account list and watch the pods of all namespaces and nodes, including the variables in their specs.
+  keepRunningImages: true
   replicaSpace: "" # the part of maxSize that `p2p replicate` may fill, such as 50GiB, or 0. Empty: a fifth
   keepOnUninstall: true # false: `helm uninstall` deletes the stores, including seeded models, and the trackers' volumes
 
@@ -65,6 +84,8 @@ models: []
 #    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity
 #    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for buckets and hf://
 #    refreshSeconds: 600 # how often the source is checked for a new version. A bucket's prefix is checked only if you set this
+#    resources: {requests: {cpu: 1m, memory: 16Mi}, limits: {memory: 512Mi}} # replaces this default as a whole
+#    affinity: {} # a node must match both this and the agents' node affinity
 
 # The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.
 startupTaint: ""
@@ -79,15 +100,31 @@ containerd:
   restart: true
   configFile: "" # config.toml, if it is not where the distribution has it
   hostsDir: "" # the folder that config_path already names; config.toml is then not changed
+  podLabels: {}
+  resources:
+    requests: {cpu: 1m, memory: 16Mi}
+    limits: {memory: 128Mi}
+  affinity: {} # a node must match both this and the agents' node affinity
+  updateStrategy: {}
+  extraVolumes: []
+  extraVolumeMounts: []
 
 agent:
   ports: {peers: 7947, metrics: 7948, mirror: 7949, grants: 7950} # of the node
   extraArgs: [] # such as [--up-limit, 500MB/s]
   extraEnv: []
-  resources:
+  podLabels: {}
+  resources: # of the main container
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi}
-  maxUnavailable: 10%
+  affinity: {} # its nodeAffinity is the same as agent.nodeAffinity; set only one
+  updateStrategy: {} # replaces the chart's, such as {type: OnDelete}. The DaemonSets cannot use maxSurge
+  extraVolumes: []
+  extraVolumeMounts: [] # of the main container
+  nodeResources: # of the container `node`, which watches the Node and its pods
+    requests: {cpu: 1m, memory: 16Mi}
+    limits: {memory: 256Mi}
+  maxUnavailable: 10% # for the agents and p2p-containerd, unless they have an updateStrategy
   # A node that is cordoned, being removed or shutting down moves its replicas to other nodes.
   drain:
     enabled: auto # true, false, or auto: unless zoneLabel is empty, since it needs the same permission to read nodes
@@ -111,10 +148,30 @@ tracker:
   resources:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi} # 15,000 agents take less than 100 MiB
+  podLabels: {}
+  affinity: {} # a podAntiAffinity replaces the chart's, which spreads the trackers over nodes
+  updateStrategy: {} # with persistence, the old pod must stop first
+  extraVolumes: []
+  extraVolumeMounts: []
   podAnnotations: {}
   # These also apply to the controller.
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: []
+
+controller:
+  podLabels: {}
+  resources:
+    requests: {cpu: 1m, memory: 32Mi}
+    limits: {memory: 512Mi}
+  affinity: {} # also of the Job that waits for an uninstall
+  updateStrategy: {} # the chart's stops the old pod first, since that works towards the old values
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Of the agents' init containers, and of the uninstall's containers.
+helperResources:
+  requests: {cpu: 1m, memory: 16Mi}
+  limits: {memory: 128Mi}
 
 priorityClass:
   create: true

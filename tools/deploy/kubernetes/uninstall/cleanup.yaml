@@ -33,9 +33,7 @@ spec:
           image: "registry.example/p2p:0.9.0"
           imagePullPolicy: IfNotPresent
           args: ["images","setup","--undo","--root","/host","--containerd"]
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false
@@ -48,9 +46,7 @@ spec:
           image: "registry.example/p2p:0.9.0"
           imagePullPolicy: IfNotPresent
           command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state, /var/lib/p2p/claims]
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false
@@ -66,9 +62,7 @@ spec:
           ports: # these keep the pod off a node until its p2p-agent and p2p-containerd have ended
             - {containerPort: 7947, hostPort: 7947}
             - {containerPort: 7949, hostPort: 7949}
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
+          resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
           securityContext:
             runAsNonRoot: true
             runAsUser: 10001

@@ -56,7 +56,7 @@ groups:
         expr: p2p_agent_disk_free_bytes < p2p_agent_disk_reserve_bytes
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "The store's disk on {{ $labels.instance }} has {{ $value | humanize1024 }}B free, less than --min-free."}
+        annotations: {summary: "The store's disk on {{ $labels.instance }} has {{ $value | humanize1024 }}B free, less than its reserve. Remove pins, replicas or other files."}
       - alert: P2pDiskAlmostFull
         expr: p2p_agent_disk_free_bytes < 2^30
         for: 5m

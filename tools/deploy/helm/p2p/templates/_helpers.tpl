@@ -1,14 +1,21 @@
-{{/* Names are fixed: the agents use ports of the nodes, so a cluster has one installation. */}}
+{{/*
+The labels of (list ROOT NAME [MORE...]), where MORE override commonLabels.
+Names are fixed: the agents use ports of the nodes, so a cluster has one installation.
+*/}}
 {{- define "p2p.labels" -}}
-app.kubernetes.io/name: {{ . }}
-app.kubernetes.io/part-of: p2p
+{{- $labels := dict "app.kubernetes.io/name" (index . 1) "app.kubernetes.io/part-of" "p2p" }}
+{{- range prepend (slice . 2) (first .).Values.commonLabels }}
+{{- range $key, $value := . }}{{ $_ := set $labels $key $value }}{{ end }}
+{{- end }}
+{{- toYaml $labels }}
 {{- end }}
 
+{{/* Takes the same list. */}}
 {{- define "p2p.metadata" -}}
 name: {{ index . 1 }}
 namespace: {{ (first .).Release.Namespace | quote }}
 labels:
-  {{- include "p2p.labels" (index . 1) | nindent 2 }}
+  {{- include "p2p.labels" . | nindent 2 }}
 {{- end }}
 
 {{- define "p2p.image" -}}
@@ -76,11 +83,44 @@ securityContext:
   capabilities: {drop: [ALL]{{ with . }}, add: {{ toJson . }}{{ end }}}
 {{- end }}
 
-{{/* For helper containers, since a ResourceQuota rejects a container without them. */}}
-{{- define "p2p.smallResources" -}}
-resources:
-  requests: {cpu: 1m, memory: 16Mi}
-  limits: {memory: 128Mi}
+{{/*
+A container's resources, from (list VALUE MEMORY-REQUEST MEMORY-LIMIT). The last two apply if the value is missing, as after
+`helm upgrade --reuse-values` from version 0.8, since a ResourceQuota rejects a container without resources.
+*/}}
+{{- define "p2p.resources" -}}
+{{- $default := dict "requests" (dict "cpu" "1m" "memory" (index . 1)) "limits" (dict "memory" (last .)) -}}
+resources: {{ first . | default $default | toJson }}
+{{- end }}
+
+{{- define "p2p.helperResources" -}}
+{{ include "p2p.resources" (list .Values.helperResources "16Mi" "128Mi") }}
+{{- end }}
+
+{{/*
+The affinity of a pod that runs beside the agents, from (list ROOT [OWN-AFFINITY]), as JSON. A node must match both the agents' node
+affinity and the pod's own. Terms are alternatives, so the result has one for each pair.
+*/}}
+{{- define "p2p.affinityBesideAgents" -}}
+{{- $agent := (first .).Values.agent }}
+{{- $agents := $agent.nodeAffinity | default ($agent.affinity | default dict).nodeAffinity | default dict }}
+{{- $affinity := rest . | first | default dict | deepCopy }}
+{{- $own := $affinity.nodeAffinity | default dict }}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $terms := list }}
+{{- range $theirs := dig $required "nodeSelectorTerms" list $agents }}
+{{- range $ours := dig $required "nodeSelectorTerms" list $own }}
+{{- $term := dict }}
+{{- range $key := list "matchExpressions" "matchFields" }}
+{{- with concat (get $theirs $key | default list) (get $ours $key | default list) }}{{ $_ := set $term $key . }}{{ end }}
+{{- end }}
+{{- $terms = append $terms $term }}
+{{- end }}
+{{- end }}
+{{- with merge $own (deepCopy $agents) }}
+{{- if $terms }}{{ $_ := set . $required (dict "nodeSelectorTerms" $terms) }}{{ end }}
+{{- $_ := set $affinity "nodeAffinity" . }}
+{{- end }}
+{{- toJson $affinity }}
 {{- end }}
 
 {{/* The words that run a role of `p2p kubernetes`, from (list ROLE SETTINGS [ARGUMENTS]). lib/kube/loop.h describes the roles. */}}
@@ -109,7 +149,8 @@ the model has arrived, so that an autoscaler can add a node for a pod that needs
 {{- $agent := (first .).Values.agent }}
 {{- $model := last . }}
 {{- $common := include "p2p.modelExpressions" . | fromJsonArray }}
-{{- $required := dig "requiredDuringSchedulingIgnoredDuringExecution" "nodeSelectorTerms" list ($agent.nodeAffinity | default dict) }}
+{{- $affinity := include "p2p.affinityBesideAgents" (list (first .) $model.affinity) | fromJson }}
+{{- $required := dig "requiredDuringSchedulingIgnoredDuringExecution" "nodeSelectorTerms" list ($affinity.nodeAffinity | default dict) }}
 {{- /* A volume can name neither taints nor a node's fields, so the controller labels the nodes that these exclude. */}}
 {{- if or $required (not (has (dict "operator" "Exists") ($agent.tolerations | default list))) }}
 {{- $common = append $common (dict "key" (print "p2p-model/" $model.name) "operator" "NotIn" "values" (list "absent")) }}
@@ -176,7 +217,11 @@ the model has arrived, so that an autoscaler can add a node for a pod that needs
 {{- $all = append $all (trimSuffix "/" .) | uniq }}
 {{- end }}
 {{- end }}
-{{- join "," $all | quote }}
+{{- $hosts := list }}
+{{- range .Values.extraRegistries }}{{ $hosts = append $hosts (splitList "=" . | first) }}{{ end }}
+{{- $kept := list }}
+{{- range $all }}{{ if not (has (splitList "=" . | first) $hosts) }}{{ $kept = append $kept . }}{{ end }}{{ end }}
+{{- concat $kept (.Values.extraRegistries | default list) | join "," | quote }}
 {{- end }}
 
 {{/*

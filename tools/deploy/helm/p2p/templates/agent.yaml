@@ -14,6 +14,10 @@
 {{- $drains := include "p2p.drains" . | empty | not }}
 {{- $drainSeconds := (.Values.agent.drain | default dict).timeoutSeconds | default 240 | int }}
 {{- $readsNode := or .Values.zoneLabel $drains }}
+{{- /* After `helm upgrade --reuse-values` from version 0.8, these three values are missing. */}}
+{{- $minSize := kindIs "invalid" $store.minSize | ternary "10%" $store.minSize }}
+{{- $criticalFree := kindIs "invalid" $store.criticalFree | ternary "12%" $store.criticalFree }}
+{{- $readsPods := and .Values.mirror.enabled (ne (toString $store.keepRunningImages) "false") }}
 {{- $node := dict "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "credentials" (empty $readsNode | ternary "" "/credentials") "drain_timeout" ($drains | ternary $drainSeconds 0) }}
 {{- $zone := dict "zone_label" .Values.zoneLabel "config" "/config/agent.toml" }}
 {{- $setsZone := list .Values.agent.extraArgs .Values.agent.extraEnv | toJson | regexMatch "\"--zone[\"=]|\"P2P_(AGENT_)?ZONE\"" }}
@@ -30,19 +34,18 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: p2p-agent}
-  updateStrategy:
-    rollingUpdate: {maxUnavailable: {{ .Values.agent.maxUnavailable }}}
+  updateStrategy: {{ .Values.agent.updateStrategy | default (dict "rollingUpdate" (pick .Values.agent "maxUnavailable")) | toJson }}
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" "p2p-agent" | nindent 8 }}
+        {{- include "p2p.labels" (list $ "p2p-agent" .Values.agent.podLabels) | nindent 8 }}
       annotations:
         {{- merge (dict) .Values.agent.podAnnotations $annotations | toYaml | nindent 8 }}
         kubectl.kubernetes.io/default-container: agent
     spec:
       {{- include "p2p.nodePod" . | nindent 6 }}
-      {{- with .Values.agent.nodeAffinity }}
-      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- with include "p2p.affinityBesideAgents" (list . (omit (.Values.agent.affinity | default dict) "nodeAffinity")) | fromJson }}
+      affinity: {{ toJson . }}
       {{- end }}
       {{- with .Values.priorityClass.name }}
       priorityClassName: {{ quote . }}
@@ -55,7 +58,7 @@ spec:
         - name: owner
           {{- include "p2p.image" . | nindent 10 }}
           command: [sh, -c, "chown 10001:10001 /var/lib/p2p /run/p2p && chmod 750 /var/lib/p2p"]
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.root" (list "CHOWN" "FOWNER") | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}
@@ -66,7 +69,7 @@ spec:
           args: [{{ include "p2p.role" (list "prepare" (merge (dict "certificates" $files "bundle" "/config/ca.crt") $zone (pick $node "credentials"))) }}]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: config, mountPath: /config}
@@ -85,6 +88,7 @@ spec:
           args: [
             agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock,
             --max-size, {{ quote $store.maxSize }}, --max-idle, {{ quote $store.maxIdle }}, --min-free, {{ quote $store.minFree }}, --replica-space, {{ quote $replicaSpace }},
+            --min-size, {{ quote $minSize }}, --critical-free, {{ quote $criticalFree }},
             --listen, ":{{ $ports.peers }}", --advertise, "[$(NODE_ADDRESS)]:{{ $ports.peers }}", --metrics, "[$(NODE_ADDRESS)]:{{ $ports.metrics }}",
             --tracker, {{ join "," $trackers | quote }},
             {{- if .Values.zoneLabel }}
@@ -168,17 +172,21 @@ spec:
             {{- if $drains }}
             - {name: credentials, mountPath: /credentials, readOnly: true}
             {{- end }}
+            {{- range .Values.agent.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
         - name: node
           {{- include "p2p.image" . | nindent 10 }}
           {{- $own := dict "report" "/state/status" "proc" "/host/proc" "models" "/models/names" "follows_zone" (and (not $setsZone) (not (empty .Values.zoneLabel))) }}
+          {{- if $readsPods }}
+          {{- $_ := set $own "pod_credentials" "/credentials" }}
+          {{- end }}
           args: [--log-format, json, {{ include "p2p.role" (list "node" (merge $own $node $zone)) }}]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 256Mi}
+          {{- include "p2p.resources" (list .Values.agent.nodeResources "16Mi" "256Mi") | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}
@@ -187,7 +195,7 @@ spec:
             - {name: report, mountPath: /state}
             - {name: models, mountPath: /models, readOnly: true}
             - {name: proc, mountPath: /host/proc, readOnly: true} # shows which versions of models are mounted
-            {{- if $readsNode }}
+            {{- if or $readsNode $readsPods }}
             - {name: credentials, mountPath: /credentials, readOnly: true}
             {{- end }}
       volumes:
@@ -205,7 +213,7 @@ spec:
           configMap: {name: p2p-models, optional: true}
         - name: proc
           hostPath: {path: /proc, type: Directory}
-        {{- if $readsNode }}
+        {{- if or $readsNode $readsPods }}
         {{- include "p2p.credentialsVolume" . | nindent 8 }}
         {{- end }}
         {{- if .Values.trustNodeCertificates }}
@@ -216,28 +224,36 @@ spec:
         - name: certificates
           configMap: {name: p2p-certificates}
         {{- end }}
+        {{- range .Values.agent.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "p2p.metadata" (list . "p2p-agent") | nindent 2 }}
-{{- if $readsNode }}
+{{- if or $readsNode $readsPods }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: p2p-agent
   labels:
-    {{- include "p2p.labels" "p2p-agent" | nindent 4 }}
+    {{- include "p2p.labels" (list $ "p2p-agent") | nindent 4 }}
 rules:
+  {{- if $readsNode }}
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+  {{- end }}
+  {{- if $readsPods }}
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]} # RBAC cannot limit this to the pods of one node
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: p2p-agent
   labels:
-    {{- include "p2p.labels" "p2p-agent" | nindent 4 }}
+    {{- include "p2p.labels" (list $ "p2p-agent") | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-agent}
 subjects:
   - {kind: ServiceAccount, name: p2p-agent, namespace: {{ quote .Release.Namespace }}}

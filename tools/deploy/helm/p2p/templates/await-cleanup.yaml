@@ -59,12 +59,15 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" "p2p-await-cleanup" | nindent 8 }}
+        {{- include "p2p.labels" (list $ "p2p-await-cleanup") | nindent 8 }}
     spec:
       {{- include "p2p.pod" . | nindent 6 }}
       serviceAccountName: p2p-cleanup
       restartPolicy: Never
       nodeSelector: {{ toJson .Values.tracker.nodeSelector }}
+      {{- with (.Values.controller | default dict).affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       # If this pod lands on a node that has just failed, it is replaced as soon as that is known.
       terminationGracePeriodSeconds: 0
       tolerations:
@@ -82,7 +85,7 @@ spec:
           {{- $_ := set $settings "pods" (printf "/api/v1/namespaces/%s/pods" .Release.Namespace) }}
           {{- $_ := set $settings "cleanup" (empty $restores | ternary "" (printf "/apis/apps/v1/namespaces/%s/daemonsets/p2p-cleanup" .Release.Namespace)) }}
           args: [{{ include "p2p.role" (list "uninstall" $settings) }}]
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}

@@ -19,7 +19,7 @@ spec:
     matchLabels: {app.kubernetes.io/name: p2p-cleanup}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: p2p-cleanup}
+      labels: {{ merge (dict "app.kubernetes.io/name" "p2p-cleanup") (.Values.commonLabels | default dict) | toJson }}
     spec:
       nodeSelector: {kubernetes.io/os: none}
       containers:

@@ -5,7 +5,7 @@ those that a role here names. The ClusterRole also owns them, so Kubernetes dele
 {{- $hasLookups := and .Values.models (lookup "v1" "Namespace" "" "kube-system") }}
 {{- range $model := .Values.models }}
 {{- $wanted := include "p2p.modelVolume" (list $ $model) | fromJson }}
-{{- $labels := include "p2p.labels" (print "p2p-model-" .name) }}
+{{- $labels := include "p2p.labels" (list $ (print "p2p-model-" .name)) }}
 {{- range $namespace := $wanted.namespaces }}
 {{- $name := printf "p2p-model-%s.%s" $model.name $namespace }}
 {{- $hasClaim := include "p2p.isInRelease" (list $ (lookup "v1" "PersistentVolumeClaim" $namespace $model.name)) }}

@@ -15,19 +15,19 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" "p2p-cleanup" | nindent 8 }}
+        {{- include "p2p.labels" (list $ "p2p-cleanup") | nindent 8 }}
     spec:
       {{- include "p2p.nodePod" . | nindent 6 }}
       terminationGracePeriodSeconds: 1
-      {{- with .Values.agent.nodeAffinity }}
-      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- with include "p2p.affinityBesideAgents" (list .) | fromJson }}
+      affinity: {{ toJson . }}
       {{- end }}
       initContainers:
         {{- if $undoes }}
         - name: containerd
           {{- include "p2p.image" . | nindent 10 }}
           args: {{ concat (list "images" "setup" "--undo") $layout.flags | toJson }}
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.root" list | nindent 10 }}
           volumeMounts:
             {{- range $index, $folder := $layout.folders }}
@@ -38,7 +38,7 @@ spec:
         - name: store
           {{- include "p2p.image" . | nindent 10 }}
           command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state, /var/lib/p2p/claims]
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.root" (list "DAC_OVERRIDE" "FOWNER") | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}
@@ -52,7 +52,7 @@ spec:
             {{- if and $undoes .Values.mirror.enabled }}
             - {containerPort: {{ .Values.agent.ports.mirror }}, hostPort: {{ .Values.agent.ports.mirror }}}
             {{- end }}
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.helperResources" . | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
       volumes:
         {{- if $undoes }}

@@ -8,16 +8,15 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: p2p-containerd}
-  updateStrategy:
-    rollingUpdate: {maxUnavailable: {{ .Values.agent.maxUnavailable }}}
+  updateStrategy: {{ .Values.containerd.updateStrategy | default (dict "rollingUpdate" (pick .Values.agent "maxUnavailable")) | toJson }}
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" "p2p-containerd" | nindent 8 }}
+        {{- include "p2p.labels" (list $ "p2p-containerd" .Values.containerd.podLabels) | nindent 8 }}
     spec:
       {{- include "p2p.nodePod" . | nindent 6 }}
-      {{- with .Values.agent.nodeAffinity }}
-      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- with include "p2p.affinityBesideAgents" (list . .Values.containerd.affinity) | fromJson }}
+      affinity: {{ toJson . }}
       {{- end }}
       {{- with .Values.priorityClass.name }}
       priorityClassName: {{ quote . }}
@@ -41,7 +40,7 @@ spec:
             failureThreshold: 100000000 # a restart of this container could restart containerd again
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
-          {{- include "p2p.smallResources" . | nindent 10 }}
+          {{- include "p2p.resources" (list .Values.containerd.resources "16Mi" "128Mi") | nindent 10 }}
           {{- if $restarts }}
           securityContext: {runAsUser: 0, privileged: true, readOnlyRootFilesystem: true}
           {{- else }}
@@ -56,6 +55,9 @@ spec:
             {{- if $layout.editsConfig }}
             - {name: run, mountPath: /host/run/containerd, readOnly: true} # the age of the socket shows when containerd started
             {{- end }}
+            {{- range .Values.containerd.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: state
           emptyDir: {}
@@ -68,5 +70,8 @@ spec:
         {{- if $layout.editsConfig }}
         - name: run
           hostPath: {path: /run/containerd, type: DirectoryOrCreate}
+        {{- end }}
+        {{- range .Values.containerd.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
 {{- end }}

@@ -1,6 +1,8 @@
-{{- /* Labels must also go after the last model, so it edits nodes wherever the chart has any object outside its namespace. */}}
+{{- /* Labels must also go after the last model, so it edits nodes wherever the chart reads nodes or creates a PriorityClass. */}}
 {{- $editsNodes := or .Values.models .Values.startupTaint .Values.zoneLabel (include "p2p.drains" .) .Values.priorityClass.create | empty | not }}
 {{- $namespace := .Release.Namespace }}
+{{- /* After `helm upgrade --reuse-values` from version 0.8, these values are missing. */}}
+{{- $controller := .Values.controller | default dict }}
 {{- $objects := list }}
 {{- $rules := list }}
 {{- $clusterRules := list (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "list" "watch" "patch")) }}
@@ -45,6 +47,7 @@
 {{- /* After `helm upgrade --reuse-values` from version 0.4, the timeout is missing. */}}
 {{- $timeout := .Values.startupTaintTimeoutSeconds }}
 {{- $_ := set $settings "taint_timeout" (kindIs "invalid" $timeout | ternary 600 (int $timeout)) }}
+{{- if $models }}{{ $_ := set $settings "metrics_port" (int .Values.agent.ports.metrics) }}{{ end }}
 {{- if gt (len (toJson $settings)) 131000 }}
 {{- fail "models: too many models and namespaces; their description must fit into one argument of 128 KiB" }}
 {{- end }}
@@ -54,19 +57,22 @@ metadata:
   {{- include "p2p.metadata" (list . "p2p-controller") | nindent 2 }}
 spec:
   replicas: 1
-  strategy: # an old pod would work towards the old values while the new one reports a problem
-    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  # An old pod would work towards the old values while the new one reports a problem.
+  strategy: {{ $controller.updateStrategy | default (dict "rollingUpdate" (dict "maxSurge" 0 "maxUnavailable" 1)) | toJson }}
   selector:
     matchLabels: {app.kubernetes.io/name: p2p-controller}
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" "p2p-controller" | nindent 8 }}
+        {{- include "p2p.labels" (list $ "p2p-controller" $controller.podLabels) | nindent 8 }}
     spec: # without the chart's PriorityClass, since it has to report when that is missing
       {{- include "p2p.pod" . | nindent 6 }}
       serviceAccountName: p2p-controller
       hostNetwork: true # the pod network may be waiting for the start-up taint to go
       nodeSelector: {{ toJson .Values.tracker.nodeSelector }}
+      {{- with $controller.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       tolerations:
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
         {{- with .Values.startupTaint }}
@@ -86,17 +92,21 @@ spec:
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
             periodSeconds: 5
-          resources:
-            requests: {cpu: 1m, memory: 32Mi}
-            limits: {memory: 512Mi}
+          {{- include "p2p.resources" (list $controller.resources "32Mi" "512Mi") | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /state}
             - {name: credentials, mountPath: /credentials, readOnly: true}
+            {{- range $controller.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: state
           emptyDir: {}
         {{- include "p2p.credentialsVolume" . | nindent 8 }}
+        {{- range $controller.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -127,7 +137,7 @@ kind: ClusterRole
 metadata:
   name: p2p-controller
   labels:
-    {{- include "p2p.labels" "p2p-controller" | nindent 4 }}
+    {{- include "p2p.labels" (list $ "p2p-controller") | nindent 4 }}
 rules: {{ toJson $clusterRules }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -135,7 +145,7 @@ kind: ClusterRoleBinding
 metadata:
   name: p2p-controller
   labels:
-    {{- include "p2p.labels" "p2p-controller" | nindent 4 }}
+    {{- include "p2p.labels" (list $ "p2p-controller") | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-controller}
 subjects:
   - {kind: ServiceAccount, name: p2p-controller, namespace: {{ quote $namespace }}}

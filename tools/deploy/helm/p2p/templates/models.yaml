@@ -15,21 +15,19 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
-  updateStrategy:
-    rollingUpdate: {maxUnavailable: 100%} # nodes that fetch together share the work, and no workload depends on this pod
+  # By default all at once: nodes that fetch together share the work, and no workload depends on this pod.
+  updateStrategy: {{ .updateStrategy | default (dict "rollingUpdate" (dict "maxUnavailable" "100%")) | toJson }}
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" $name | nindent 8 }}
-        {{- if regexMatch "^(az|abfs|wasb|https://[a-z0-9]+[.](blob|dfs)[.]core[.])" $identity }}
-        azure.workload.identity/use: "true"
-        {{- end }}
+        {{- $usesAzure := regexMatch "^(az|abfs|wasb|https://[a-z0-9]+[.](blob|dfs)[.]core[.])" $identity }}
+        {{- include "p2p.labels" (list $ $name ($usesAzure | ternary (dict "azure.workload.identity/use" "true") dict) .podLabels) | nindent 8 }}
     spec:
       {{- /* On GKE, a pod in the host network gets the identity of its node. */}}
       {{- include "p2p.nodePod" (dict "Values" $values "usesPodNetwork" (regexMatch "^gc?s://" $identity)) | nindent 6 }}
       serviceAccountName: {{ .serviceAccount | default "default" | quote }} # if this were left out, the API server would keep an earlier name
-      {{- with $.Values.agent.nodeAffinity }}
-      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- with include "p2p.affinityBesideAgents" (list $ .affinity) | fromJson }}
+      affinity: {{ toJson . }}
       {{- end }}
       {{- with $.Values.priorityClass.name }}
       priorityClassName: {{ quote . }}
@@ -59,9 +57,7 @@ spec:
             {{- include "p2p.reportProbe" $ | nindent 12 }}
             periodSeconds: 5
             failureThreshold: 1
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 512Mi}
+          {{- include "p2p.resources" (list .resources "16Mi" "512Mi") | nindent 10 }}
           {{- include "p2p.unprivileged" $ | nindent 10 }}
           volumeMounts:
             - {name: store, mountPath: /var/lib/p2p} # one mount, since hard links cannot cross two
@@ -69,6 +65,9 @@ spec:
             - {name: state, mountPath: /state}
             {{- if .secret }}
             - {name: secret, mountPath: /secret, readOnly: true} # unlike the variables, it follows a rotation
+            {{- end }}
+            {{- range .extraVolumeMounts }}
+            - {{ toJson . }}
             {{- end }}
       volumes:
         {{- with .secret }}
@@ -81,6 +80,9 @@ spec:
           hostPath: {path: /run/p2p, type: DirectoryOrCreate}
         - name: state
           emptyDir: {}
+        {{- range .extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
 {{- end }}
 ---
 # Tells the agents' pods which models to keep. Unlike an argument, it changes without a restart.

@@ -12,8 +12,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  {{- include "p2p.metadata" (list . "p2p") | nindent 2 }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "p2p.metadata" (list . "p2p" .Values.monitoring.labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/part-of # the alerts and the dashboard select job="p2p"
   selector:
@@ -26,8 +25,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  {{- include "p2p.metadata" (list . "p2p") | nindent 2 }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "p2p.metadata" (list . "p2p" .Values.monitoring.labels) | nindent 2 }}
 spec:
   {{- .Files.Get "files/alerts.yaml" | trim | nindent 2 }}
 {{- end }}
@@ -36,8 +34,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "p2p.metadata" (list . "p2p-dashboard") | nindent 2 }}
-    {{- with .Values.monitoring.dashboardLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "p2p.metadata" (list . "p2p-dashboard" .Values.monitoring.dashboardLabels) | nindent 2 }}
 data:
   p2p.json: |
     {{- .Files.Get "files/dashboard.json" | trim | nindent 4 }}

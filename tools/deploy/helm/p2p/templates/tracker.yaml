@@ -9,7 +9,9 @@ metadata:
   {{- include "p2p.metadata" (list $ $name) | nindent 2 }}
 spec:
   replicas: 1 # pods behind one Service would each know only some of the agents
-  {{- if $persistence.enabled }}
+  {{- if $.Values.tracker.updateStrategy }}
+  strategy: {{ toJson $.Values.tracker.updateStrategy }}
+  {{- else if $persistence.enabled }}
   # The old pod has to release the volume first. Server-side apply cannot switch an existing Deployment to Recreate.
   strategy:
     rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
@@ -19,8 +21,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "p2p.labels" $name | nindent 8 }}
-        app.kubernetes.io/component: tracker
+        {{- include "p2p.labels" (list $ $name (dict "app.kubernetes.io/component" "tracker") $.Values.tracker.podLabels) | nindent 8 }}
       annotations:
         {{- merge (dict) $.Values.tracker.podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9090") | toYaml | nindent 8 }}
     spec:
@@ -33,6 +34,10 @@ spec:
       tolerations: {{ toJson . }}
       {{- end }}
       affinity:
+        {{- range $kind, $rules := $.Values.tracker.affinity }}
+        {{ $kind }}: {{ toJson $rules }}
+        {{- end }}
+        {{- if not (hasKey ($.Values.tracker.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -40,6 +45,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {app.kubernetes.io/part-of: p2p, app.kubernetes.io/component: tracker}
+        {{- end }}
       securityContext:
         fsGroup: 10001 # for the key and the state
         {{- if $persistence.enabled }}
@@ -75,6 +81,9 @@ spec:
           volumeMounts:
             - {name: key, mountPath: /etc/p2p, readOnly: true}
             - {name: state, mountPath: /state}
+            {{- range $.Values.tracker.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: key
           secret: {secretName: {{ include "p2p.keySecret" $ }}, defaultMode: 0440}
@@ -84,6 +93,9 @@ spec:
           {{- else }}
           emptyDir: {}
           {{- end }}
+        {{- range $.Values.tracker.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
 {{- if $persistence.enabled }}
 ---
 apiVersion: v1

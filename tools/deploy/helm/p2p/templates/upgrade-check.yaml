@@ -15,14 +15,15 @@ kind: ReplicaSet
 metadata:
   name: {{ $name }}-upgrade-check
   namespace: {{ quote $.Release.Namespace }}
-  labels: {{ merge (dict) $labels ($.Values.monitoring.labels | default dict) ($.Values.monitoring.dashboardLabels | default dict) | toJson }}
+  labels: {{ merge (dict) $labels ($.Values.monitoring.labels | default dict) ($.Values.monitoring.dashboardLabels | default dict) ($.Values.commonLabels | default dict) | toJson }}
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   replicas: 0
   selector: {matchLabels: {{ toJson $labels }}}
-  template: {{ dict "metadata" (set .metadata "labels" $labels) "spec" .spec | toJson }}
+  {{- $podLabels := merge (dict) $labels (omit .metadata.labels "app.kubernetes.io/part-of" "app.kubernetes.io/component") }}
+  template: {{ dict "metadata" (set .metadata "labels" $podLabels) "spec" .spec | toJson }}
 {{- end }}
 {{- end }}
 {{- end }}

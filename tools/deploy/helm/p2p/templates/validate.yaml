@@ -6,10 +6,12 @@
 {{- fail (printf "store.replicaSpace (%s) is a part of store.maxSize (%s) and cannot be larger; leave it empty for a fifth" $store.replicaSpace $store.maxSize) }}
 {{- end }}
 {{- end }}
-{{- $minFree := toString $store.minFree }}
-{{- if not (regexMatch "^(0|[0-9]{1,2}%)$" $minFree) }}
-{{- if hasSuffix "%" $minFree }}{{ fail (printf "store.minFree: %s is not a whole percentage below 100" $minFree) }}{{ end }}
-{{- $_ := include "p2p.bytes" (list "store.minFree" $minFree) }}
+{{- range $name, $value := pick $store "minFree" "minSize" "criticalFree" }}
+{{- $share := toString $value }}
+{{- if not (regexMatch "^(0|[0-9]{1,2}%)$" $share) }}
+{{- if hasSuffix "%" $share }}{{ fail (printf "store.%s: %s is not a whole percentage below 100" $name $share) }}{{ end }}
+{{- $_ := include "p2p.bytes" (list (print "store." $name) $share) }}
+{{- end }}
 {{- end }}
 {{- if not (regexMatch "^[0-9]+[smhd]$" (toString $store.maxIdle)) }}
 {{- fail (printf "store.maxIdle: %q is not a duration; write it like 12h or 30d" $store.maxIdle) }}
@@ -24,14 +26,16 @@
 {{- end }}
 {{- end }}
 
-{{- range $index, $registry := .Values.registries }}
+{{- range $name, $list := pick .Values "registries" "extraRegistries" }}
+{{- range $index, $registry := $list }}
 {{- if contains "*" $registry }}
 {{- if not (regexMatch "^\\*(\\.[A-Za-z0-9-]+)+\\.[A-Za-z][A-Za-z0-9-]*(:[0-9]+)?$" $registry) }}
-{{- fail (printf "registries[%d]: a pattern needs at least two fixed labels and no URL, such as *.pkg.dev" $index) }}
+{{- fail (printf "%s[%d]: a pattern needs at least two fixed labels and no URL, such as *.pkg.dev" $name $index) }}
 {{- end }}
 {{- else if not (regexMatch "^[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]+)?(=https?://[^\\s,@]+)?$" $registry) }}
 {{- /* The entry is not quoted, since it may contain a password. */}}
-{{- fail (printf "registries[%d] must be a host without a scheme or path, such as docker.io, or HOST=URL without a login, such as r.example=http://10.0.0.5:5000" $index) }}
+{{- fail (printf "%s[%d] must be a host without a scheme or path, such as docker.io, or HOST=URL without a login, such as r.example=http://10.0.0.5:5000" $name $index) }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -39,7 +43,7 @@
 {{- if not $.Values.mirror.enabled }}{{ fail "servePrivate needs mirror.enabled" }}{{ end }}
 {{- $mirrored := regexReplaceAll "=[^,]*|\"" (include "p2p.registries" $) "" | splitList "," }}
 {{- range $index, $registry := . }}
-{{- if or (contains "*" $registry) (not (has $registry $mirrored)) }}{{ fail (printf "servePrivate[%d] must be the host of a mirrored registry; add it to registries" $index) }}{{ end }}
+{{- if or (contains "*" $registry) (not (has $registry $mirrored)) }}{{ fail (printf "servePrivate[%d] must be the host of a mirrored registry; add it to extraRegistries" $index) }}{{ end }}
 {{- end }}
 {{- /* A missing Secret is generated or may come later, and no agent starts without it. */}}
 {{- with lookup "v1" "Secret" $.Release.Namespace (include "p2p.keySecret" $ | trimAll "\"") }}
@@ -64,6 +68,28 @@
 {{- if not (regexMatch "^[1-9][0-9]*[MGT]i?$" (toString .)) }}
 {{- fail (printf "tracker.persistence.size: %q is not a Kubernetes quantity; write it like 500Mi or 1Gi" (toString .)) }}
 {{- end }}
+{{- end }}
+
+{{- $daemonSets := pick .Values "agent" "containerd" }}
+{{- range $index, $model := .Values.models }}{{ $_ := set $daemonSets (printf "models[%d]" $index) $model }}{{ end }}
+{{- range $name, $workload := $daemonSets }}
+{{- if not (has (dig "rollingUpdate" "maxSurge" 0 ($workload.updateStrategy | default dict) | toString) (list "0" "0%")) }}
+{{- fail (printf "%s.updateStrategy cannot have a maxSurge, since two such pods on a node would need the same ports or files" $name) }}
+{{- end }}
+{{- end }}
+
+{{- $labels := pick .Values "commonLabels" }}
+{{- range $name, $workload := merge (pick .Values "tracker" "controller") $daemonSets }}
+{{- $_ := set $labels (print $name ".podLabels") ($workload | default dict).podLabels }}
+{{- end }}
+{{- range $name, $each := $labels }}
+{{- range $key, $_ := pick ($each | default dict) "app.kubernetes.io/name" "app.kubernetes.io/part-of" "app.kubernetes.io/component" }}
+{{- fail (printf "%s cannot set %s, which the chart's selectors use" $name $key) }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.agent.nodeAffinity (.Values.agent.affinity | default dict).nodeAffinity }}
+{{- fail "set only one of agent.nodeAffinity and agent.affinity.nodeAffinity" }}
 {{- end }}
 
 {{- $users := dict }}
