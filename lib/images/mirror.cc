@@ -107,6 +107,37 @@ bool falls_back(const http::HttpRequest& request, const Route& route) {
          (route.has_ns || !is_attachment(route));
 }
 
+// Whether containerd's client sends the request, as it does for BuildKit and Docker's newer store.
+bool uses_containerd_client(const http::HttpRequest& request, const Route& route) {
+  const std::string_view agent = request.header("user-agent");
+  return route.has_ns || agent.starts_with("containerd/") || agent.starts_with("buildkit/") ||
+         agent.find(" containerd-client/") != agent.npos;
+}
+
+// Whether containerd 1.x resolves a name, and has the registry as its next host.
+bool is_containerd_1_resolving(const http::HttpRequest& request, const Route& route) {
+  const std::string_view agent = request.header("user-agent");
+  return route.has_ns && request.head &&
+         (agent.starts_with("containerd/1.") || agent.starts_with("containerd/v1."));
+}
+
+// The status for a runtime that the mirror cannot serve, although the image may exist. After
+// either status it tries its next host at once. They differ in the error if that fails too.
+int failure_status(const http::HttpRequest& request, const Route& route) {
+  if (is_referrers_lookup(route)) return 404;
+
+  // containerd reports a 404 as "not found", in place of the registry's failure. Only the resolver
+  // of 1.x ignores it, and would report a 502 in place of that failure.
+  if (uses_containerd_client(request, route))
+    return is_containerd_1_resolving(request, route) ? 404 : 502;
+
+  // Docker's classic store reports the registry's error, and retries a layer for 50 s after a 502.
+  if (is_from_docker(request)) return 404;
+
+  // Podman and CRI-O show the mirror's message only with 4xx, but may call a blob's 404 unknown.
+  return route.kind == Route::Kind::kManifest ? 404 : 502;
+}
+
 FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
   const std::string name = "sha256:" + digest.hex();
   return {type,
@@ -290,13 +321,14 @@ class RegistryCall {
     if (refused.reason == Refusal::kNotListed)
       return falls_back_ ? send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why)
                          : send_registry_error(call_.reply, 403, "DENIED", refused.why);
-    // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
-    const bool is_absent = is_import_ && refused.reason == Refusal::kAbsent;
-    if (!falls_back_ && !is_absent)
-      return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
-    send_registry_error(call_.reply, 404,
-                        route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
-                        refused.why);
+    if (refused.reason == Refusal::kAbsent && (falls_back_ || is_import_))
+      return send_registry_error(
+          call_.reply, 404, route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
+          refused.why);
+
+    // A client without a fallback would believe a 404, and retries a 502.
+    send_registry_error(call_.reply, falls_back_ ? failure_status(call_.request, route_) : 502,
+                        "UNAVAILABLE", refused.why);
   }
 
   Status relay_refusal(origin::Response& response) {
@@ -330,7 +362,7 @@ class RegistryCall {
   const std::shared_ptr<Registry> registry_;  // null for an import
   const Caller caller_;
   const bool is_import_;
-  const bool falls_back_;  // after a 404, the client asks the registry itself
+  const bool falls_back_;  // after a refusal, the client asks the registry itself
   const Wait wait_;
 };
 

@@ -32,6 +32,7 @@ set(topics
   images/images_setup
   images/mirror
   images/node_setup
+  images/outage_runtimes
   installation/service
   installation/static_linking
   installation/version

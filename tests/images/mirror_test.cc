@@ -484,23 +484,51 @@ TEST_CASE("without a way to the registry, Podman gets only an image that is comp
   CHECK(mirror.ask(path).body == index);
 }
 
-TEST_CASE("during an outage, only a client that falls back gets 404") {
+TEST_CASE("during an outage, no client gets a response that it reports as not found") {
   auto registry = std::make_unique<test::ScriptedRegistry>();
   test::MirrorHost mirror({{"registry.test", registry->url()}});
   registry.reset();
-  const auto status = [&](const std::string& rest, const std::string& agent) {
-    return mirror.ask("/v2/registry.test/app/" + rest, "User-Agent: " + agent + "\r\n").status;
+  const auto status = [&](const std::string& rest, const std::string& agent, bool has_ns,
+                          const std::string& method = "GET") {
+    const auto answer =
+        mirror.ask(has_ns ? "/v2/app/" + rest + kNs : "/v2/registry.test/app/" + rest,
+                   "User-Agent: " + agent + "\r\n", method);
+    if (method == "GET")
+      CHECK(nlohmann::json::parse(answer.body)["errors"][0]["code"] == "UNAVAILABLE");
+    return answer.status;
   };
-  const std::string signature = "manifests/sha256-" + std::string(64, 'a') + ".sig";
-  for (const std::string& rest : {std::string("manifests/v1"), "blobs/" + digest_of("x")}) {
-    for (const char* tool : {"cosign/v3.0.4 (linux; amd64)", "notation/1.3", "curl/8", "unknown"})
-      CHECK(status(rest, tool) == 502);
-    for (const char* runtime : {"docker/27.1.1 go/go1.22", "containers/5.34.2", "libpod/4.3.1"})
-      CHECK(status(rest, runtime) == 404);
-    CHECK(mirror.ask(("/v2/app/" + rest).append(kNs)).status == 404);
+
+  struct Case {
+    std::string agent;
+    bool has_ns;
+    int head, manifest, blob;
+  };
+  const std::string newer_docker = "docker/28.5.2 containerd-client/2.1.4 storage-driver/overlayfs";
+  for (const Case& each : {
+           Case{"containerd/v2.1.0", true, 502, 502, 502},
+           Case{"containerd/v1.7.27", true, 404, 502, 502},
+           Case{"containerd/1.6.20~ds1", true, 404, 502, 502},
+           Case{"containerd/1.6.20~ds1", false, 502, 502, 502},
+           Case{"buildkit/v0.20", false, 502, 502, 502},
+           Case{newer_docker, true, 502, 502, 502},
+           Case{newer_docker, false, 502, 502, 502},
+           Case{"docker/27.1.1 go/go1.22", false, 404, 404, 404},
+           Case{"containers/5.34.2", false, 404, 404, 502},
+           Case{"cri-o/1.31.0", false, 404, 404, 502},
+           Case{"cosign/v3.0.4 (linux; amd64)", false, 502, 502, 502},
+           Case{"curl/8", false, 502, 502, 502},
+       }) {
+    INFO(each.agent << (each.has_ns ? " with ns" : ""));
+    CHECK(status("manifests/v1", each.agent, each.has_ns, "HEAD") == each.head);
+    CHECK(status("manifests/v1", each.agent, each.has_ns) == each.manifest);
+    CHECK(status("blobs/" + digest_of("x"), each.agent, each.has_ns) == each.blob);
   }
-  CHECK(status(signature, "cosign/v3.0.4") == 502);
-  CHECK(status(signature, "containers/5.34.2") == 502);
+
+  const std::string fallback_tag = "manifests/sha256-" + std::string(64, 'a');
+  CHECK(status(fallback_tag + ".sig", "cosign/v3.0.4", false) == 502);
+  CHECK(status(fallback_tag + ".sig", "containers/5.34.2", false) == 502);
+  CHECK(status(fallback_tag, newer_docker, true) == 404);
+  CHECK(status("referrers/" + digest_of("x"), newer_docker, true) == 404);
 }
 
 TEST_CASE("a silent registry sends the runtime on, and its moved tag counts once it responds") {
@@ -509,7 +537,7 @@ TEST_CASE("a silent registry sends the runtime on, and its moved tag counts once
   const std::string path = "/v2/app/manifests/v1" + kNs;
   CHECK(world.host.ask(path).status == 200);
   world.registry.hang();
-  for (int i = 0; i < 3; ++i) CHECK(world.host.ask("/v2/app/manifests/v2" + kNs).status == 404);
+  for (int i = 0; i < 3; ++i) CHECK(world.host.ask("/v2/app/manifests/v2" + kNs).status == 502);
   CHECK(world.host.refusals(Refusal::kLate) == 3);
   world.registry.push("app", "v1", image_of("two"));
   world.registry.go();

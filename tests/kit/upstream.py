@@ -54,8 +54,8 @@ class Handler(MockHandler):
 class Upstream(MockServer):
     """`quirk` sees each request first, and returns true if it has responded. The CDN is the same server by the name localhost."""
 
-    def __init__(self, tls=None):
-        super().__init__(Handler, tls=tls)
+    def __init__(self, tls=None, port=0):
+        super().__init__(Handler, port, tls)
         self.cdn = f"http://localhost:{self.server_port}"
         self.resources, self.requests, self.commit = {"/v2/": ({}, b"{}")}, [], None
         self.quirk = lambda _: False

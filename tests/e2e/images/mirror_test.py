@@ -224,7 +224,7 @@ class Registries(Scenario):
         self.pull(host, *image)
         for kind, body in (("text/html", b"<html>"), ("application/json", b'{"status": "maintenance"}')):
             self.show_page(kind, body)
-            self.assertEqual(self.get(host, "manifests/v1").status, 404)
+            self.assertEqual(self.get(host, "manifests/v1").status, 502)
         self.fail_with(503)
         self.pull(host, *image)
 
@@ -237,7 +237,7 @@ class Registries(Scenario):
         for path in ("manifests/v1", f"manifests/sha256:{sha256(manifest)}", layer):
             with self.subTest(path):
                 self.show_page()
-                self.assertEqual(self.get(host, path).status, 404)
+                self.assertEqual(self.get(host, path).status, 502)
                 self.fail_with(401)
                 self.assertEqual(self.get(host, layer).status, 401)
 
@@ -271,7 +271,7 @@ class Registries(Scenario):
         self.wait_stored(host)
         self.upstream.quirk = lambda handler: time.sleep(2) or handler.respond(504)
         self.pull(host, *image)
-        self.assertEqual(self.get(host, f"blobs/sha256:{sha256(b'absent')}").status, 404)  # the 504 would be passed on
+        self.assertEqual(self.get(host, f"blobs/sha256:{sha256(b'absent')}").status, 502)  # the 504 would be passed on
 
 
 class Hubs(Scenario):

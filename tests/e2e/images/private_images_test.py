@@ -127,7 +127,7 @@ class Outages(Private):
         self.assert_serves(host)
         for status in (302, 403, 429, 511):
             self.fail_with(status)
-            self.assertEqual(self.get(host, self.layer).status, 404)
+            self.assertEqual(self.get(host, self.layer).status, 502)
 
     def test_the_404_of_an_ingress_is_no_deletion(self):
         host = self.holder(*OPT_IN)
