@@ -42,7 +42,14 @@ CredentialRelay::CredentialRelay(net::Loop& loop, std::shared_ptr<origin::Creden
   poll();
 }
 
+// The agent holds back all requests until the report, and a denied object must not stall them.
+void CredentialRelay::on_expired() {
+  rejected_ = last_;
+  if (!is_polling_) timer_.arm(net::Loop::now());
+}
+
 void CredentialRelay::poll() {
+  is_polling_ = true;
   const auto rejected = std::exchange(rejected_, std::nullopt);
   run_job(
       loop_,
@@ -51,7 +58,8 @@ void CredentialRelay::poll() {
         return source->get(stop);
       },
       jobs_.guard([this, rejected, report = on_change_](const Result<origin::Credentials>& now) {
-        timer_.arm(net::Loop::now() + kCredentialCheck);
+        is_polling_ = false;
+        timer_.arm(net::Loop::now() + (rejected_ ? Duration::zero() : kCredentialCheck));
         // After a failed renewal the last credentials may still work.
         if (!now && rejected) {
           net::log_warn(now.error().message);

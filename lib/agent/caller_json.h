@@ -31,7 +31,7 @@ void json_fields(auto& f, Caller& r) {
 
 namespace p2p::agent {
 
-// A request that was rejected as expired waits this long for the command's new credentials.
+// A request that was refused waits this long for the command's new credentials.
 inline constexpr Duration kRenewalTimeout = std::chrono::seconds(10);
 
 // The credentials that the command has sent last. Only the command can renew them.
@@ -64,7 +64,7 @@ class CredentialRelay {
 
   // The origin has rejected the last credentials. A report follows, even if they are unchanged,
   // since the agent waits for one.
-  void on_expired() { rejected_ = last_; }
+  void on_expired();
 
  private:
   void poll();
@@ -73,6 +73,7 @@ class CredentialRelay {
   const std::shared_ptr<origin::CredentialSource> source_;
   const OnChange on_change_;
   std::optional<origin::Credentials> last_, rejected_;
+  bool is_polling_ = false;
   net::Timer timer_{loop_, [this] { poll(); }};
   std::stop_source stop_;
   net::Lifetime jobs_;
