@@ -422,8 +422,9 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
   P2P_ASSIGN(const Document document,
              get_document(client, request, kStsRetryTime, stop, {is_sts_busy, kStsAttempts}));
   auto fields = xml_fields(document.body);
-  if (role.source && is_outdated_key_code(fields["Code"])) role.source->on_expired(credentials);
   if (const int status = document.answer.status; status != 200) {
+    if (role.source && may_refuse_credentials(status) && !is_sts_busy(document))
+      role.source->on_expired(credentials);
     std::string message = absl::StrCat("STS responded with status ", status);
     for (const char* name : {"Code", "Message"})
       if (!fields[name].empty())

@@ -66,8 +66,7 @@ class AzureContainer : public Bucket {
     const std::string code(answer.header("x-ms-error-code")), text = xml_fields(body)["Message"];
     const bool has_token = !credentials.session_token.empty();
     // Further lines have the request's id and time.
-    Refusal refusal{code, text.substr(0, text.find('\n')), "",
-                    has_token ? answer.status == 401 : code == "AuthenticationFailed"};
+    Refusal refusal{code, text.substr(0, text.find('\n')), ""};
     // ResourceNotFound hides a private container.
     const bool is_access_denied = answer.status == 401 || answer.status == 403 ||
                                   answer.status == 409 || code == "InvalidAuthenticationInfo" ||

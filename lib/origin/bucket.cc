@@ -3,11 +3,13 @@
 #include <algorithm>
 #include <atomic>
 #include <set>
+#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "origin/credentials.h"
 #include "origin/document.h"
 #include "origin/headers.h"
 #include "origin/object_checksums.h"
@@ -286,20 +288,43 @@ Credentials Bucket::last_used() const {
   return last_used_;
 }
 
-Status Bucket::authorize(Request& request, const std::stop_token& stop) {
+Bucket::Attempt Bucket::last_attempt() {
+  const std::lock_guard lock(mutex_);
+  return attempts_[std::this_thread::get_id()];
+}
+
+Result<Bucket::Attempt> Bucket::next_attempt(const std::string& key, const std::stop_token& stop) {
+  if (!caller_.credentials) return Attempt{key, {}};
   std::unique_lock lock(mutex_);
-  const auto rejected = rejected_.extract(request.key);
+  const Attempt last = std::exchange(attempts_[std::this_thread::get_id()], Attempt());
   lock.unlock();
 
-  Credentials credentials;
-  if (caller_.credentials) P2P_SET(credentials, caller_.credentials->get(stop));
-  if (rejected && rejected.mapped().first == credentials) return rejected.mapped().second;
-  lock.lock();
-  last_used_ = credentials;
-  lock.unlock();
+  const auto current = caller_.credentials->get(stop);
+  if (!current && stop.stop_requested()) return current.error();
+
+  if (last.refusal && last.key == key) {
+    if (!current)
+      return current.error().reworded(last.refusal->message, "; ", current.error().message);
+    if (*current == last.credentials) return *last.refusal;
+    return Attempt{key, *current, true};
+  }
+
+  if (current) return Attempt{key, *current};
+  // A failed reload stops no other request, since the refusal may have been about one object.
+  if (const Credentials used = last_used(); used != Credentials()) return Attempt{key, used};
+  return current.error();
+}
+
+Status Bucket::authorize(Request& request, const std::stop_token& stop) {
+  P2P_ASSIGN(const Attempt attempt, next_attempt(request.key, stop));
+  {
+    const std::lock_guard lock(mutex_);
+    last_used_ = attempt.credentials;
+    attempts_[std::this_thread::get_id()] = attempt;
+  }
 
   // A URL that an earlier response has redirected to is presigned.
-  return request.url.starts_with(root_) ? sign(request, credentials) : Status();
+  return request.url.starts_with(root_) ? sign(request, attempt.credentials) : Status();
 }
 
 Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std::string_view body) {
@@ -308,24 +333,20 @@ Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std:
   if (status == 412)
     return corrupt_error(Cause::kSourceChanged, url_.text_for(sent.key),
                          " changed while it was read. Fetch or mount it again");
-  if (status != 400 && status != 401 && status != 403 && status != 404 && status != 409)
-    return false;
-  const Credentials used = last_used();
+  if (!may_refuse_credentials(status) && status != 404 && status != 409) return false;
+
+  const Attempt attempt = last_attempt();
   Error error = error_for(sent, answer, body);
-  if (error.code == ErrorCode::kRefused && on_refused) on_refused(identity_of(caller_, used));
-  if (!caller_.credentials || !answer.redirected_to.empty() ||
-      !refusal_of(answer, body, used).is_expiry)
+  if (error.code == ErrorCode::kRefused && on_refused)
+    on_refused(identity_of(caller_, attempt.credentials));
+  if (!caller_.credentials || !answer.redirected_to.empty() || !may_refuse_credentials(status))
     return error;
-  // The next attempt has renewed credentials, or fails. A parallel request may have renewed them.
-  if (std::ranges::any_of(sent.headers, [&](const auto& header) {
-        return used.session_token.empty() ? absl::StrContains(header.second, used.key_id)
-                                          : header.second.ends_with(used.session_token);
-      })) {
-    std::unique_lock lock(mutex_);
-    rejected_.emplace(sent.key, std::pair(used, std::move(error)));
-    lock.unlock();
-    caller_.credentials->on_expired(used);
-  }
+  // Some sources issue another token each time, so a denied object would be repeated in vain.
+  if (attempt.is_repeat) return error;
+
+  caller_.credentials->on_expired(attempt.credentials);
+  const std::lock_guard lock(mutex_);
+  attempts_[std::this_thread::get_id()].refusal = std::move(error);
   return true;
 }
 
@@ -360,7 +381,7 @@ Error Bucket::error_for(const Request& request, const Answer& answer, std::strin
   if (cause_of_status(answer.status) == Cause::kNotFound && is_object_of_prefix && is_about_bucket)
     return malformed_error(Cause::kNotFound, message);
   // S3 refuses a token with status 400, and Azure an anonymous or archived read with 409.
-  const bool is_refused = refusal.is_expiry || answer.status == 409;
+  const bool is_refused = refusal.is_about_credentials || answer.status == 409;
   const ErrorCode code = is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status);
   if (code == ErrorCode::kRefused || answer.status == 400)
     message += sent_credentials(caller_, answer);

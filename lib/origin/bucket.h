@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <utility>
+#include <thread>
 #include <vector>
 
 #include "origin/listing.h"
@@ -61,7 +61,7 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
 
   struct Refusal {
     std::string code, message, advice;
-    bool is_expiry = false;  // renewed credentials may be accepted
+    bool is_about_credentials = false;  // although the status is neither 401 nor 403
   };
   // Completes the request's URL and headers. An anonymous caller has empty credentials.
   virtual Status sign(Request& request, const Credentials& credentials) = 0;
@@ -80,12 +80,21 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
   mutable std::mutex mutex_;
 
  private:
+  // A refused request is repeated once, if the reloaded credentials differ.
+  struct Attempt {
+    std::string key;
+    Credentials credentials;
+    bool is_repeat = false;
+    std::optional<Error> refusal = std::nullopt;  // set while the repeat is due
+  };
+
   Credentials last_used() const;
+  Attempt last_attempt();
+  Result<Attempt> next_attempt(const std::string& key, const std::stop_token& stop);
 
   Credentials last_used_;
-  // By key, the requests that are about to be repeated. A repeat fails with its error if the
-  // credentials are still the same. Other requests are sent, since the rejection may not recur.
-  std::multimap<std::string, std::pair<Credentials, Error>> rejected_;
+  // The latest of each thread, since a client makes all attempts of a request on one thread.
+  std::map<std::thread::id, Attempt> attempts_;
 };
 
 // Checks the caller's settings.

@@ -44,7 +44,7 @@ class CredentialSource {
   virtual ~CredentialSource() = default;
   // Cheap, except when it renews the credentials, which it does well before they expire.
   virtual Result<Credentials> get(const std::stop_token& stop) = 0;
-  // A server has rejected these as expired or unknown: the next get() renews them, if it can.
+  // A server has refused these, so they may have expired: the next get() renews them, if it can.
   virtual void on_expired(const Credentials&) {}
   // For messages, like "AWS credentials from the profile 'dev'".
   virtual std::string name() const { return {}; }

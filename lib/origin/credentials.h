@@ -20,6 +20,12 @@ inline constexpr std::chrono::seconds kRenewalPause{10};
 // Rejections cause this many renewals in quick succession, and then one for each kRenewalPause.
 inline constexpr int kRenewalBurst = 4;
 
+// Whether other credentials may be accepted. Servers share no error code for an expired key, some
+// use that of a missing right, and a response to HEAD has none.
+inline bool may_refuse_credentials(int status) {
+  return status == 400 || status == 401 || status == 403;
+}
+
 struct IssuedCredentials {
   Credentials credentials;
   std::optional<WallTime> expiry = std::nullopt;

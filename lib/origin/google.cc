@@ -76,9 +76,8 @@ class GoogleBucket : public Bucket {
   Refusal refusal_of(const Answer& answer, std::string_view body,
                      const Credentials&) const override {
     // A download's error is plain text.
-    Refusal refusal{
-        .message = json_text(json_member(parse_untrusted_json(body), "error"), "message"),
-        .is_expiry = answer.status == 401};
+    Refusal refusal{.message =
+                        json_text(json_member(parse_untrusted_json(body), "error"), "message")};
     if (refusal.message.empty() && !body.starts_with('<'))
       refusal.message = body.substr(0, body.find('\n'));
     if (answer.status != 401 && answer.status != 403) return refusal;
@@ -87,7 +86,7 @@ class GoogleBucket : public Bucket {
             ? advice_on_login(
                   "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
                   "run `gcloud auth login`")
-        : refusal.is_expiry
+        : answer.status == 401
             ? "renew the Google credentials: a user's file by `gcloud auth application-default "
               "login`, or the login of gcloud by `gcloud auth login`"
             : "the credentials need roles/storage.objectViewer";

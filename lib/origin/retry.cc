@@ -32,13 +32,6 @@ std::optional<Duration> rate_limit_pause(const Answer& answer) {
   return *window + std::chrono::seconds(1);  // the header is rounded
 }
 
-bool is_outdated_key_code(std::string_view code) {
-  constexpr std::string_view kCodes[] = {
-      "ExpiredToken",   "InvalidAccessKeyId",    "InvalidClientTokenId", "InvalidToken",
-      "InvalidTokenId", "SignatureDoesNotMatch", "TokenRefreshRequired"};
-  return std::ranges::count(kCodes, code) > 0;
-}
-
 bool is_transient_aws_code(std::string_view code) {
   constexpr std::string_view kCodes[] = {"BandwidthLimitExceeded",  "IDPCommunicationError",
                                          "LimitExceededException",  "PriorRequestNotComplete",

@@ -23,8 +23,6 @@ std::optional<Duration> rate_limit_pause(const Answer& answer);
 
 // Whether AWS's clients retry an error with this code, whatever its status.
 bool is_transient_aws_code(std::string_view code);
-// Whether S3 or STS rejects the key itself, as after its expiry or rotation, and not its rights.
-bool is_outdated_key_code(std::string_view code);
 
 // False if `stop` ended the pause.
 bool pause_for(Duration duration, const std::stop_token& stop);

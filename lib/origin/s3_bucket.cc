@@ -26,6 +26,10 @@ bool is_expiry_code(const std::string& code) {
   return code == "ExpiredToken" || code == "TokenRefreshRequired";
 }
 
+bool is_unknown_key_code(const std::string& code) {
+  return code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId";
+}
+
 class S3Bucket : public Bucket {
  public:
   S3Bucket(const BucketUrl& url, const Caller& caller)
@@ -67,7 +71,7 @@ class S3Bucket : public Bucket {
     auto fields = xml_fields(body);
     const std::string code = fields["Code"];
     return {code, fields["Message"], advice_for(code, answer.status, credentials),
-            is_outdated_key_code(code)};
+            is_expiry_code(code) || is_unknown_key_code(code)};
   }
   std::optional<bool> adapt(const Request& sent, const Answer& answer,
                             std::string_view body) override {
@@ -123,7 +127,7 @@ class S3Bucket : public Bucket {
     // Servers differ in the code that they give to a malformed credential.
     if (status == 400 || status == 401 || status == 403)
       if (std::string advice = advice_on_credentials(credentials); !advice.empty()) return advice;
-    if (code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId")
+    if (is_unknown_key_code(code))
       return "check the AWS credentials, AWS_SESSION_TOKEN for a temporary key, and "
              "AWS_ENDPOINT_URL";
     if (code == "SignatureDoesNotMatch") return "check the secret access key";

@@ -294,12 +294,13 @@ TEST_CASE("a profile's key is read again once it has expired, but not from a pip
   CHECK(value_of(source->get({})).key_id == "piped");
 }
 
-TEST_CASE("the key of a role's source profile is read again once STS rejects it as expired") {
+TEST_CASE("the key of a role's source profile is read again once STS refuses it") {
+  const std::string code = GENERATE("ExpiredToken", "AccessDenied");
   std::atomic<int> valid = 1;
   const ScriptedServer sts([&](const Asked& asked) {
     if (asked.header("x-amz-security-token") == absl::StrCat(valid.load()))
       return sts_reply(absl::StrCat("role", valid.load()));
-    return Reply{answer("<E><Code>ExpiredToken</Code></E>", "", "403 No")};
+    return Reply{answer("<E><Code>" + code + "</Code></E>", "", "403 No")};
   });
   TestHome home;
   const auto rotate = [&] {
@@ -317,7 +318,7 @@ TEST_CASE("the key of a role's source profile is read again once STS rejects it 
   CHECK(value_of(source->get({})).key_id == "role2");
   valid = 3;
   source->on_expired({"role2", "s", "t"});
-  check_error(source->get({}), ErrorCode::kRefused, "ExpiredToken");
+  check_error(source->get({}), ErrorCode::kRefused, code);
 }
 
 TEST_CASE("a container's role is read with its token and without a proxy") {

@@ -29,10 +29,10 @@ using namespace std::chrono_literals;
 namespace {
 
 // Gives the session token "SECRET-token-1" first, and counts up to `last` with each renewal.
-Caller signing_caller(const std::string& endpoint, int last = 1) {
-  auto provider = [number = 0, last](const std::stop_token&) mutable {
+Caller signing_caller(const std::string& endpoint, int last = 1, const char* secret = "SECRET") {
+  auto provider = [number = 0, last, secret](const std::stop_token&) mutable {
     number = std::min(number + 1, last);
-    return IssuedCredentials{{"key", "SECRET", absl::StrCat("SECRET-token-", number)}};
+    return IssuedCredentials{{"key", secret, absl::StrCat("SECRET-token-", number)}};
   };
   const IssuedCredentials first = provider({});
   return {.endpoint = endpoint, .credentials = renewing_credentials(first, provider)};
@@ -288,15 +288,83 @@ TEST_CASE("a request survives a wrong region, a wrong clock and an expired token
   check_error(list("s3://bucket/a", server), ErrorCode::kRefused, "renew the AWS credentials");
 }
 
-TEST_CASE("a temporary key that the server has forgotten is renewed") {
-  const ScriptedServer server([](const Asked& asked) {
-    return asked.header("x-amz-security-token").ends_with('1')
-               ? s3_error("403", "InvalidAccessKeyId")
-               : first_byte();
+TEST_CASE("any refusal loads the credentials again, whatever the store and the request") {
+  const Store store = GENERATE(Store::kS3, Store::kGoogle, Store::kAzure);
+  const std::string status = GENERATE("400", "401", "403");
+  const std::string kind = GENERATE("GET", "HEAD", "listing");
+  INFO(static_cast<int>(store) << " " << status << " " << kind);
+  const ScriptedServer server([&](const Asked& asked) {
+    if (asked.head.find("SECRET-token-1") == std::string::npos) return Reply{answer("")};
+    return kind == "HEAD" ? Reply{answer("", "", status + " No")} : s3_error(status, "Unheard");
   });
+  const auto send = [&](int tokens) {
+    const Caller caller = signing_caller(server.url(), tokens, store == Store::kS3 ? "SECRET" : "");
+    const auto bucket = value_of(open_bucket({store, "data"}, caller));
+    Request request = bucket->request("a", kind == "listing" ? bucket->page_query("a", false) : "");
+    request.head = kind == "HEAD";
+    return Client().perform(request, {});
+  };
+
+  CHECK(value_of(send(2)).status == 200);
+  CHECK(server.asked().size() == 2);
+
+  check_error(send(1), status == "400" ? ErrorCode::kUsage : ErrorCode::kRefused,
+              "status " + status);
+  CHECK(server.asked().size() == 3);  // the same credentials are not sent again
+}
+
+TEST_CASE("a denied object is repeated once, and causes reloads at a bounded rate") {
+  const ScriptedServer server([](const Asked&) { return s3_error("403", "AccessDenied"); });
+  int reloads = 0;
+  const auto provider = [&](const std::stop_token&) {
+    return IssuedCredentials{{"key", "SECRET", absl::StrCat("token-", ++reloads)}};
+  };
+  const auto source =
+      renewing_credentials({{"key", "SECRET", "first"}}, provider, [] { return WallTime(1000h); });
+  const auto bucket = value_of(
+      open_bucket({Store::kS3, "data"}, {.endpoint = server.url(), .credentials = source}));
   Client client;
-  CHECK(list_bucket(client, "s3://bucket/a", signing_caller(server.url(), 2), {}));
-  check_error(list("s3://bucket/a", server), ErrorCode::kRefused, "InvalidAccessKeyId");
+
+  check_error(client.perform(bucket->request("a"), {}), ErrorCode::kRefused, "AccessDenied");
+  CHECK(reloads == 1);
+  CHECK(server.asked().size() == 2);
+
+  for (int i = 0; i < 19; ++i)
+    check_error(client.perform(bucket->request("a"), {}), ErrorCode::kRefused, "AccessDenied");
+  CHECK(reloads == kRenewalBurst);
+  CHECK(server.asked().size() == 20 + kRenewalBurst);
+}
+
+TEST_CASE("a denied object and a failed reload leave other objects readable") {
+  const ScriptedServer server([](const Asked& asked) {
+    return asked.target().ends_with("denied") ? s3_error("403", "AccessDenied") : first_byte();
+  });
+  const auto source = renewing_credentials({{"key", "SECRET", "token"}},
+                                           [](const std::stop_token&) -> Result<IssuedCredentials> {
+                                             return refused_error("no login");
+                                           });
+  const auto bucket = value_of(
+      open_bucket({Store::kS3, "data"}, {.endpoint = server.url(), .credentials = source}));
+  Client client;
+
+  const auto denied = client.perform(bucket->request("denied"), {});
+  check_error(denied, ErrorCode::kRefused, "AccessDenied");
+  check_error(denied, ErrorCode::kRefused, "no login");
+  CHECK(value_of(client.perform(bucket->request("other"), {})).status == 206);
+}
+
+TEST_CASE("a repeated request does not keep the next refusal from loading the credentials") {
+  std::atomic<int> valid = 1;
+  const ScriptedServer server([&](const Asked& asked) {
+    const bool is_valid =
+        asked.header("x-amz-security-token").ends_with(absl::StrCat(valid.load()));
+    return is_valid ? first_byte() : s3_error("403", "AccessDenied");
+  });
+  const auto bucket = value_of(open_bucket({Store::kS3, "data"}, signing_caller(server.url(), 3)));
+  Client client;
+
+  for (valid = 2; valid <= 3; ++valid)
+    CHECK(value_of(client.perform(bucket->request("a"), {})).status == 206);
 }
 
 TEST_CASE("the region is taken from HeadBucket if a redirect does not name it") {

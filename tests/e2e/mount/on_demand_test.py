@@ -407,10 +407,10 @@ class Logins(Mounts):
 
     def test_a_rotated_key_is_read_again(self):
         refusal = self.s3._refusal
-        for agent, code in ((False, "SignatureDoesNotMatch"), (True, "InvalidAccessKeyId")):
+        for agent, status, code in ((False, 403, "SignatureDoesNotMatch"), (True, 403, "AccessDenied"), (False, 401, "Unauthorized")):
             host = self.mounted(self.with_key_file(agent))
             with unittest.mock.patch.object(self.s3, "_refusal", lambda request, key: (
-                    (403, code) if "=ann/" in request.headers["Authorization"] else refusal(request, key))):
+                    (status, code) if "=ann/" in request.headers["Authorization"] else refusal(request, key))):
                 self.assert_fails(host, "0", code)
                 self.write_key("bob")
                 self.assert_reads(host, "1")
