@@ -32,6 +32,7 @@ set(topics
   images/images_setup
   images/mirror
   images/node_setup
+  images/outage_runtimes
   installation/service
   installation/static_linking
   installation/version
@@ -152,7 +153,7 @@ add_e2e_classes(images/import_recipes Recipes)
 add_e2e_classes(images/private_images Scope Outages Containerd PlainStorage BesideLastRelease)
 add_e2e_classes(images/running_images Keeping Reports FullDisk)
 add_e2e_classes(images/stored_images References)
-add_e2e_classes(kubernetes/kubernetes Manifests Models Setup Drain Chart Controller Volumes Image)
+add_e2e_classes(kubernetes/kubernetes Manifests Models Setup RunningImages Drain Chart Controller Volumes Image)
 add_e2e_classes(manual/manual Pages Files Clusters Mounts)
 add_e2e_classes(names/halts Outages Verdicts Fetches Canaries Trackers Publishers)
 add_e2e_classes(names/orders Waves Numbers History Leases Visibility BesideLastRelease FolderOf95243c0 FolderOf724bd89)
