@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import socket
 import unittest.mock
 
 from tests.chaos.data import noise
@@ -102,6 +103,36 @@ def pin_image(world, host, command, event):
     # The config has a second entry if a private image has brought it too. The three blobs differ in size.
     check(len({row["bytes"] for row in kept}) == 3, KEPT, "a pinned image loses a blob with another image", kept)
     host.succeed("unpin", f"r.test/{first}")
+
+
+def report_running(host, images):
+    """As the pod beside the agent does on a Kubernetes node."""
+    with socket.socket(socket.AF_UNIX) as agent, agent.makefile("rb") as responses:
+        agent.settimeout(DEADLINE)
+        agent.connect(str(host.socket))
+        agent.sendall(json.dumps({"op": "images_running", "images": images, "disk_pressure": False}).encode() + b"\n")
+        response = json.loads(responses.readline())
+    check(response["event"] == "done", KEPT, "the agent refuses the list of running images", response)
+
+
+@step(0.5, host=HOSTS, reader=HOSTS, outage=("down", "busy"), event=("none", "restart"))
+def run_image(world, host, reader, outage, event):
+    model, origin, reader = world.model, world.origin, world.hosts[reader]
+    require(host.version != "released" and model.is_calm() and all(model.must_download(each) and model.has_room(each) for each in (host, reader)))
+    image = f"running-{world.new_path(world.folder).name}"
+    origin.put_image(image, layer := noise(image))
+    manifest = next(iter(origin.manifests[image]))
+    with unittest.mock.patch.object(origin, "fault", None):
+        host.succeed("images", "fetch", f"r.test/{image}")
+        report_running(host, [{"name": f"r.test/{image}", "digest": digest(manifest)}])
+        origin.fault = outage
+        if event == "restart":
+            restart(world, host.name, "SIGTERM")
+        host.succeed("gc")
+        for path, data in {f"{image}/manifests/latest": manifest, f"{image}/blobs/{digest(layer)}": layer}.items():
+            read(reader, path, data, True, "a running image is missing in an outage")
+
+    report_running(host, [])
 
 
 @step(0.5, host=HOSTS, outage=("down", "busy"), event=("none", "SIGTERM", "SIGKILL"))

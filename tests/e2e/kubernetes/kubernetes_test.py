@@ -743,7 +743,8 @@ class Chart(Rendering):
 
     def test_the_exempt_share_and_the_critical_reserve_reach_the_agent(self):
         for store, expected in (({}, ["10%", "12%"]), ({"minSize": 0, "criticalFree": 0}, ["0", "0"]),
-                                ({"minSize": "5GiB", "criticalFree": "17%"}, ["5GiB", "17%"])):
+                                ({"minSize": "5GiB", "criticalFree": "17%"}, ["5GiB", "17%"]), ({"minFree": 0}, ["10%", "0"]),
+                                ({"minFree": "100GiB"}, ["10%", "60GiB"]), ({"minFree": "7%"}, ["10%", "4.2%"])):
             pod = pod_named(self.render({"store": store}), "p2p-agent")
             self.assertEqual([value_of("--min-size", pod), value_of("--critical-free", pod)], expected)
 

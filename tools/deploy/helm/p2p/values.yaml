@@ -56,7 +56,7 @@ store:
   # Never given up: below it, the agent evicts everything unpinned. It passes a layer through if that and the runtime's own copy would not
   # leave this much free, and refuses pins, models and replicas. Keep it above the kubelet's eviction threshold, which is 10% on the usual
   # managed clusters. A kubelet with its built-in default evicts at imagefs.available<15%, so set 17% there.
-  criticalFree: 12%
+  criticalFree: "" # empty: three fifths of minFree, which is 12%
   # Keeps the images that pods on the node run against maxIdle, minFree and other images. It needs mirror.enabled.
   # This lets the agents' account list and watch the pods of all namespaces and nodes, including the variables in their specs.
   keepRunningImages: true

@@ -16,7 +16,11 @@
 {{- $readsNode := or .Values.zoneLabel $drains }}
 {{- /* After `helm upgrade --reuse-values` from version 0.8, these three values are missing. */}}
 {{- $minSize := kindIs "invalid" $store.minSize | ternary "10%" $store.minSize }}
-{{- $criticalFree := kindIs "invalid" $store.criticalFree | ternary "12%" $store.criticalFree }}
+{{- $criticalFree := kindIs "invalid" $store.criticalFree | ternary "" (toString $store.criticalFree) }}
+{{- if not $criticalFree }}
+{{- $number := regexFind "^[0-9.]+" (toString $store.minFree) }}
+{{- $criticalFree = printf "%s%s" (regexReplaceAll "\\.?0+$" (printf "%.2f" (mulf $number 0.6)) "") (trimPrefix $number (toString $store.minFree)) }}
+{{- end }}
 {{- $readsPods := and .Values.mirror.enabled (ne (toString $store.keepRunningImages) "false") }}
 {{- $node := dict "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "credentials" (empty $readsNode | ternary "" "/credentials") "drain_timeout" ($drains | ternary $drainSeconds 0) }}
 {{- $zone := dict "zone_label" .Values.zoneLabel "config" "/config/agent.toml" }}

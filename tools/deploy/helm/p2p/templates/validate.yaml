@@ -8,7 +8,7 @@
 {{- end }}
 {{- range $name, $value := pick $store "minFree" "minSize" "criticalFree" }}
 {{- $share := toString $value }}
-{{- if not (regexMatch "^(0|[0-9]{1,2}%)$" $share) }}
+{{- if not (or (regexMatch "^(0|[0-9]{1,2}%)$" $share) (and (eq $name "criticalFree") (not $share))) }}
 {{- if hasSuffix "%" $share }}{{ fail (printf "store.%s: %s is not a whole percentage below 100" $name $share) }}{{ end }}
 {{- $_ := include "p2p.bytes" (list (print "store." $name) $share) }}
 {{- end }}
