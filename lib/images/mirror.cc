@@ -131,7 +131,7 @@ int failure_status(const http::HttpRequest& request, const Route& route) {
   if (uses_containerd_client(request, route))
     return is_containerd_1_resolving(request, route) ? 404 : 502;
 
-  // Docker's classic store reports the registry's error, and retries a layer for 50 s after a 502.
+  // Docker's classic store reports the registry's error, and retries a layer's 502 for a minute.
   if (is_from_docker(request)) return 404;
 
   // Podman and CRI-O show the mirror's message only with 4xx, but may call a blob's 404 unknown.

@@ -18,7 +18,7 @@ from tools.lab.cluster import containerd
 
 HUB = "registry-1.docker.io"
 IMAGE = "docker.io/library/app:v1"
-DOCKER_RETRIES = 50  # seconds for which Docker's classic store retries a layer
+DOCKER_RETRIES = 50  # seconds for which Docker's classic store retries a layer's 502, at least
 
 
 def drop(server, part="/"):
