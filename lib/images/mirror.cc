@@ -107,6 +107,37 @@ bool falls_back(const http::HttpRequest& request, const Route& route) {
          (route.has_ns || !is_attachment(route));
 }
 
+// Whether containerd's client sends the request, as it does for BuildKit and Docker's newer store.
+bool uses_containerd_client(const http::HttpRequest& request, const Route& route) {
+  const std::string_view agent = request.header("user-agent");
+  return route.has_ns || agent.starts_with("containerd/") || agent.starts_with("buildkit/") ||
+         agent.find(" containerd-client/") != agent.npos;
+}
+
+// Whether containerd 1.x resolves a name, and has the registry as its next host.
+bool is_containerd_1_resolving(const http::HttpRequest& request, const Route& route) {
+  const std::string_view agent = request.header("user-agent");
+  return route.has_ns && request.head &&
+         (agent.starts_with("containerd/1.") || agent.starts_with("containerd/v1."));
+}
+
+// The status for a runtime that the mirror cannot serve, although the image may exist. After
+// either status it tries its next host at once. They differ in the error if that fails too.
+int failure_status(const http::HttpRequest& request, const Route& route) {
+  if (is_referrers_lookup(route)) return 404;
+
+  // containerd reports a 404 as "not found", in place of the registry's failure. Only the resolver
+  // of 1.x ignores it, and would report a 502 in place of that failure.
+  if (uses_containerd_client(request, route))
+    return is_containerd_1_resolving(request, route) ? 404 : 502;
+
+  // Docker's classic store reports the registry's error, and retries a layer's 502 for a minute.
+  if (is_from_docker(request)) return 404;
+
+  // Podman and CRI-O show the mirror's message only with 4xx, but may call a blob's 404 unknown.
+  return route.kind == Route::Kind::kManifest ? 404 : 502;
+}
+
 FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
   const std::string name = "sha256:" + digest.hex();
   return {type,
@@ -230,6 +261,8 @@ class RegistryCall {
     if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
     const auto& found = std::get<FoundManifest>(outcome);
     count_answer(found.is_remembered);
+    if (parts_.on_manifest)
+      parts_.waiting->post([tell = parts_.on_manifest, sent = found.manifest] { tell(*sent); });
     send_file(call_, answer_by_digest(found.digest, found.type), *found.text, *parts_.counter);
     source_.record_layers(route_.name, found, caller_);
     return std::nullopt;
@@ -290,13 +323,14 @@ class RegistryCall {
     if (refused.reason == Refusal::kNotListed)
       return falls_back_ ? send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why)
                          : send_registry_error(call_.reply, 403, "DENIED", refused.why);
-    // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
-    const bool is_absent = is_import_ && refused.reason == Refusal::kAbsent;
-    if (!falls_back_ && !is_absent)
-      return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
-    send_registry_error(call_.reply, 404,
-                        route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
-                        refused.why);
+    if (refused.reason == Refusal::kAbsent && (falls_back_ || is_import_))
+      return send_registry_error(
+          call_.reply, 404, route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
+          refused.why);
+
+    // A client without a fallback would believe a 404, and retries a 502.
+    send_registry_error(call_.reply, falls_back_ ? failure_status(call_.request, route_) : 502,
+                        "UNAVAILABLE", refused.why);
   }
 
   Status relay_refusal(origin::Response& response) {
@@ -330,7 +364,7 @@ class RegistryCall {
   const std::shared_ptr<Registry> registry_;  // null for an import
   const Caller caller_;
   const bool is_import_;
-  const bool falls_back_;  // after a 404, the client asks the registry itself
+  const bool falls_back_;  // after a refusal, the client asks the registry itself
   const Wait wait_;
 };
 
@@ -354,7 +388,7 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
   MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs, config.imports),
-                    config.serves_remembered_tags, config.limits};
+                    config.serves_remembered_tags, config.limits, config.on_manifest};
   std::unique_ptr<Mirror> made(new Mirror(loop, std::move(parts), config));
   http::HttpLimits limits{.queues_connections = true,
                           .body_bytes = kMaxMirrorBodyBytes,
@@ -420,10 +454,14 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
                                       (has_url ? "=" + origin::shown_url(registry.url) : ""));
   }
   config.limits = {agent.network().bandwidth(), agent.forwarded_files()};
-  P2P_ASSIGN(service->mirror_,
-             Mirror::start(loop, images.blobs(), agent.config().origins, std::move(config)));
+  config.on_manifest = std::bind_front(&UseMarker::on_served, &service->marker_.emplace(agent));
+  P2P_ASSIGN(service->mirror_, Mirror::start(loop, images.blobs(), agent.config().origins, config));
   images.set_mirror(service->mirror_->source());
+  service->running_.emplace(agent, images.blobs(), service->mirror_->source()->parts(),
+                            config.registries);
   MirrorService* const self = service.get();
+  control.serve<agent::RunningImagesRequest>(
+      std::bind_front(&RunningImages::update, &*self->running_));
   control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
     tell(self->status());
     return nullptr;
@@ -448,6 +486,7 @@ nlohmann::json MirrorService::status() const {
                              each.answered, each.refused, each.is_remembered,
                              each.refused ? std::string(refusal_name(each.refusal)) : "",
                              each.why});
+  status.running = running_->rows();
   status.services.emplace();
   for (const UpstreamReport& each : mirror_->upstreams())
     status.services->push_back(agent::service_row(each.kind, each.name, each.health));
@@ -483,6 +522,7 @@ void MirrorService::add_metrics(http::MetricsText& metrics) const {
       "before the first request.");
   for (const UpstreamReport& each : mirror_->upstreams())
     metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
+  running_->add_metrics(metrics);
 }
 
 }  // namespace p2p::images

@@ -4,8 +4,10 @@ find_package(nlohmann_json REQUIRED)
 add_library(p2p_kube_core STATIC
   cluster_plan.cc
   model_plan.cc
+  model_versions.cc
   node_plan.cc
   objects.cc
+  running_images.cc
   work_queue.cc
 )
 target_link_libraries(p2p_kube_core PUBLIC p2p_base p2p_crypto nlohmann_json::nlohmann_json)
