@@ -103,7 +103,8 @@ class Rule:
         if STARTUP_TAINT in taints_of(node):
             yield Fault(f"{name} keeps the start-up taint", "" if has_agent else f"node {name} ")
         wanted = {f"p2p-model/{model['name']}": "ready" if self.gets(node, model) else "absent" for model in self.values["models"]}
-        if (found := {key: value for key, value in labels.items() if key.startswith("p2p-model/")}) != wanted:
+        # A model's other label, its version, has its test in kube_steps.py.
+        if (found := {key: value for key, value in labels.items() if key.startswith("p2p-model/") and not key.endswith(".version")}) != wanted:
             yield Fault(f"{name} has the labels {found}, not {wanted}")
         if not has_agent:
             return
