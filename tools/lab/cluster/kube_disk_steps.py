@@ -3,6 +3,8 @@
 Sizes are in percent of a node's disk.
 """
 
+import math
+import statistics
 import time
 from collections.abc import Callable
 
@@ -15,7 +17,8 @@ IMAGE = 5.0  # what containerd takes for an image
 LAYER = IMAGE / 2  # containerd keeps a layer both as it came and unpacked
 MIN_SIZE = 10  # the default of store.minSize
 USEFUL = MIN_SIZE - LAYER - 0.1  # a store evicts whole layers
-LEVELS = (COLLECT_TO, 82, 84) * 4  # before each pull; from the last, containerd alone takes the disk to 89 %
+UNCOLLECTED = COLLECT_FROM - 1  # the fullest disk that the collector leaves alone, since it rounds up
+IMAGES = 12
 RECENT_S = 600  # for so long an agent spares a content from the reserve anyway
 SLACK_S = 45
 
@@ -24,8 +27,9 @@ def next_image(lab: KubernetesLab, node: Node) -> Pushed:
     return push_layer(lab, node.disk.bytes_of(LAYER))
 
 
-def await_quiet_alert(lab: KubernetesLab, node: Node) -> None:
-    lab.cluster.wait_for(f"the disk of {node.name} to have its reserve, at {node.disk.used():.0f} %", lambda: not node.is_below_reserve())
+def after_collection(level: float) -> float:
+    """Where a round of the kubelet's collector leaves a disk. It removes whole images."""
+    return level - IMAGE * math.ceil((level - COLLECT_TO) / IMAGE) if level > UNCOLLECTED else level
 
 
 def largelayer(lab: KubernetesLab) -> str:
@@ -51,24 +55,30 @@ def churn(lab: KubernetesLab) -> str:
     with clean_nodes(lab) as (_, node), node.without_disk_pressure():
         running = push_whole_image(lab)
         node.start(running.name)
-        first, shares = None, []
-        for level in LEVELS:
-            image = next_image(lab, node)
-            first = first or image
+        images: list[Pushed] = []
+        shares: list[float] = []
+
+        def pull_at(level: float) -> None:
+            images.append(next_image(lab, node))
             node.remove_unused_images()
-            node.disk.fill(level)
-            node.run_once(image)
+            node.disk.fill(level)  # stands for the older images that the collector has left
+            node.run_once(images[-1])
             shares.append(node.store_share())
-            check(node.stores(running), f"the running image was evicted for image {len(shares)}, from {level} %")
-        check(first and not node.stores(first), "the first image was never evicted")
-        # The store needs half of the pulls to grow, and must give way to each pull that ends at 89 %.
-        settled = shares[len(shares) // 2:]
+            check(node.stores(running), f"the running image was evicted for image {len(images)}, from {level:.1f} %")
+
+        pull_at(COLLECT_TO)
+        while len(images) < IMAGES - 1:
+            pull_at(after_collection(node.disk.used()))
+        pull_at(UNCOLLECTED)
+        check(not node.stores(images[0]), "the first image was never evicted")
+        # The store needs half of the pulls to grow, and must give up a layer when containerd takes the disk to 89 %.
+        settled = shares[IMAGES // 2:]
         history = " ".join(f"{share:.1f}" for share in shares)
-        check(max(settled) >= USEFUL and min(settled) >= USEFUL - LAYER, f"after each image, the store had {history} % of the disk")
+        check(statistics.median(settled) >= USEFUL and min(settled) >= USEFUL - LAYER, f"after each image, the store had {history} % of the disk")
         node.remove_unused_images()
-        node.disk.fill(COLLECT_FROM - 0.5)
-        await_quiet_alert(lab, node)
-    return f"the disk was at most {node.disk.peak:.1f} % full; after each image, the store had {history} %; the alert's condition ended"
+        node.disk.fill(UNCOLLECTED)
+        lab.cluster.wait_for(f"the alert's condition to end at {UNCOLLECTED} %", lambda: not node.is_below_reserve())
+    return f"the disk was at most {node.disk.peak:.1f} % full; after each image, the store had {history} %; no alert at {UNCOLLECTED} %"
 
 
 def longlived(lab: KubernetesLab) -> str:

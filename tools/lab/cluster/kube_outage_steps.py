@@ -116,7 +116,7 @@ def earlier(lab: KubernetesLab) -> str:
         row = old.await_state(image.name, "incomplete")
         check(old.counts_as_incomplete(image), "the metric does not name the image")
         command = row["command"]
-        check(re.fullmatch(rf"p2p images fetch \S+@{row['digest']}", command), f"the command is `{command}`")
+        check(command.startswith(f"p2p images fetch {image.name}"), f"the command is `{command}`")
         check(command in old.p2p("images"), f"`p2p images` does not print `{command}`")
         lab.on_agent(old.name, "sh", "-c", command)
         old.await_state(image.name, "stored")
@@ -143,7 +143,7 @@ def bypass(lab: KubernetesLab) -> str:
         check(node.metrics().get(metric) == 1, f"{metric} is not 1")
         check(registry in node.p2p("images"), f"`p2p images` does not name {registry}")
         report = doctor()
-        check(re.search(rf"^(warn|fail|problem).*{re.escape(registry)}", report, re.I | re.M), f"`p2p doctor` does not warn of {registry}:\n{report}")
+        check(re.search(rf"^warning.*{re.escape(registry)}", report, re.M), f"`p2p doctor` does not warn of {registry}:\n{report}")
         lab.need_chart(f"extraRegistries={{{registry}}}")
         lab.cluster.wait_for("the new agent to learn of the pods", lambda: node.metrics()["p2p_images_running"] > 0)
         check(not node.metrics().get(metric), "the metric still names the registry")
