@@ -42,9 +42,9 @@ UploadQueue::UploadQueue(Slots slots, Duration patience, const Bitfield& have, R
 UploadQueue::Pushed UploadQueue::push(UploadClient& client, ChunkIndex chunk,
                                       const Bitfield& theirs) {
   if (client.queue.size() + client.sends.size() >= kMaxQueuedRequests) return Pushed::kTooMany;
-  if (chunk == kAnyChunk) {
-    if (client.settled.size() != theirs.size()) set_settled(client, theirs);
-  } else {
+  // A chunk that was named and sent may still be on its way when a request for any chunk follows.
+  if (client.settled.size() != theirs.size()) set_settled(client, theirs);
+  if (chunk != kAnyChunk) {
     if (is_open(client, chunk)) return Pushed::kDuplicate;
     on_has(client, chunk);
   }

@@ -48,8 +48,8 @@ struct UploadClient {
   // First copies that were sent whole, and that it has not reported yet. They may still be in the
   // network's buffers.
   std::vector<ChunkIndex> unconfirmed;
-  // Chunks that it has, asked for, got or turned down: not to be chosen for it. Made when it first
-  // asks for kAnyChunk, of size 0 before.
+  // Chunks that it has, asked for, got or turned down: not to be chosen for it. Of size 0 before
+  // its first request.
   Bitfield settled;
   std::uint64_t turn = 0;  // when it was last served; 0: never
   std::uint32_t held = 0;  // how many chunks it has, by its own word

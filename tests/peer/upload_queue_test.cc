@@ -320,3 +320,19 @@ TEST_CASE("who never says what it got is not served before those who do") {
   CHECK(served[&silent] <= 7);
   CHECK(served[&open] >= 3);
 }
+
+TEST_CASE("a chunk that was named and sent is not chosen while it may be on its way") {
+  const Bitfield have(2, true), theirs(2);
+  for (const ChunkIndex named : {0, 1}) {
+    UploadQueue queue({1, 1}, std::chrono::seconds(20), have, Random(1));
+    UploadClient client;
+    queue.push(client, named, theirs);
+    queue.finish(client, queue.start(kStart)->chunk, true, kStart);
+
+    for (const ChunkIndex expected : {1 - named, kAnyChunk}) {
+      queue.push(client, kAnyChunk, theirs);
+      CHECK(queue.start(kStart)->chunk == expected);
+      queue.finish(client, expected, true, kStart);
+    }
+  }
+}
