@@ -1,16 +1,8 @@
-# Programs that the benchmarks measure p2p, or its parts, against or with; the benchmarks themselves are the scripts here.
-add_executable(p2p-floor EXCLUDE_FROM_ALL floor.cc)
-target_link_libraries(p2p-floor PRIVATE p2p_crypto)
+# Programs that the benchmarks measure p2p against or with; the benchmarks themselves are the scripts here.
 add_executable(p2p-announce-load EXCLUDE_FROM_ALL announce_load.cc)
 target_link_libraries(p2p-announce-load PRIVATE p2p_node)
 add_executable(p2p-announce-floor EXCLUDE_FROM_ALL announce_floor.cc)
 target_link_libraries(p2p-announce-floor PRIVATE p2p_node)
-add_executable(p2p-swarm-bench swarm_core.cc)
-target_link_libraries(p2p-swarm-bench PRIVATE p2p_peer nlohmann_json::nlohmann_json)
-add_executable(p2p-lookup-load EXCLUDE_FROM_ALL lookup_load.cc)
-target_link_libraries(p2p-lookup-load PRIVATE p2p_node)
-add_executable(p2p-segments-bench EXCLUDE_FROM_ALL segments_speed.cc)
-target_link_libraries(p2p-segments-bench PRIVATE p2p_content)
 # The programs that no test runs.
 add_custom_target(labs)
-add_dependencies(labs p2p-floor p2p-announce-load p2p-announce-floor p2p-lookup-load p2p-segments-bench p2p-rollout-sim p2p-replica-sim)
+add_dependencies(labs p2p-announce-load p2p-announce-floor p2p-rollout-sim p2p-replica-sim)

@@ -2,7 +2,6 @@
 """Runs the benchmarks, all or those named, and prints their figures and targets.
 
     run.py [--rounds N] [--page] [NAME...]     a name is that of a file here; all of them by default
-    run.py --beside BINARY [NAME...]           compares with another p2p and leaves the page alone; see beside.py
 
 --page writes their sections into docs/performance.md. The page's other sections are written by hand.
 """
@@ -13,14 +12,12 @@ import os
 import pathlib
 import platform
 import subprocess
-import sys
 
 from tests.kit.checkout import ROOT
 from tools.lab.bench import measure
 
 # In the order of the page.
-BENCHMARKS = ("pair", "fetchers", "hashing", "folder", "small", "memory", "limits", "announces", "lookups", "members", "swarm_core", "reuse",
-              "paths", "mount", "trees")
+BENCHMARKS = ("hashing", "folder", "announces", "paths", "mount", "trees")
 MODULES = {"trees": "real_trees"}
 PAGE = ROOT / "docs" / "performance.md"
 
@@ -74,10 +71,6 @@ def main():
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], metavar="NAME")
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--page", action="store_true", help="put the sections of those named into the page")
-    parser.add_argument("--beside", metavar="BINARY", help="compare with this p2p instead of other programs")
-    if any(argument.partition("=")[0] == "--beside" for argument in sys.argv):
-        beside = importlib.import_module("tools.lab.bench.beside")
-        return measure.main(beside.__doc__, beside.sections, beside.extend)
     options = parser.parse_args()
     revision = commit()
     for name in options.names or BENCHMARKS:
