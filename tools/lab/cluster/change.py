@@ -15,7 +15,10 @@ CHANGE  rewrite  a small file gets other bytes of the same size
 
 The MiB are `rchar` of all processes of a host, so they include pipes, and the binary that `cp` reads. The rows of one route run in order on one
 copy. Two runs without a limit come before them: `first` makes the copy, and `second` is a rewrite that pays the one-time costs.
-A smaller folder keeps the limits of the default size. Exit code 1: a command failed, a copy is wrong, or with --check a row missed its limit.
+A smaller folder keeps the limits of the default size. Each row prints its limit, and whether it was met.
+This lab limits only updates; `./dev lab busy --chunking both --beside OLD_BINARY` compares first copies with either cut.
+
+Exit code 1: a command failed, a copy is wrong, or with --check a row missed its limit.
 """
 
 import argparse

@@ -1,6 +1,8 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Sends one file from one source to a crowd of real hosts with default flags, and checks each row's target.
 
+The links are slow, so that a few cores can stand in for a fleet. Each row prints its settings, figures and target, and whether that was met.
+
   closed-24, closed-200    hosts behind firewalls fetch by a tracker, at 20 Mbit/s
   closed-nat               200 agents, each behind its own NAT
   closed-follow            200 followers behind firewalls
@@ -16,13 +18,19 @@
   handshakes               0.25 MiB to 250 hosts, from a seeder at 200 kbit/s that is also the tracker
   large-1000, large-1500   2 MiB from a seeder at 8000 kbit/s that is also the tracker
   large-N-nofile           the same with a limit of 1,024 open files at the seeder
-  cp-1100, cp-1500         `p2p cp` of 1 MiB, without rate limits
+  cp-1100, cp-1500         `p2p cp` of 1 MiB, without rate limits; a script stands in for ssh, and its login takes 0.3 s
   cp-logins                the same to 256 hosts whose logins take 0.9 s
   cp-uplink                `p2p cp` of 8 MiB to 250 hosts, from a source at 4000 kbit/s
   killed-ROUTE             slow-tracker or slow-direct with a seeder that is killed after half a copy
   frozen-ROUTE             the same with SIGSTOP
 
-A first word, such as `slow`, selects all its rows; the default is `all`. While `CPU idle` is near 0, a row measures this machine's cores.
+A first word, such as `slow`, selects all its rows; the default is `all`.
+
+The bound is the time in which the source's link carries one copy, or one for each host if the hosts accept no connections. A follower that
+reports a failure counts as having given up, even if it finishes later. After a fault, the shortest wait counts from a host's own last data, and
+the longest from the last data of any host; each has a tolerance of 2 s. The source and the tracker run at `nice -20`, in place of machines of
+their own. While `CPU idle` is near 0, a row measures this machine's cores.
+
 Needs root. Exit code 1: a run broke down or gave wrong bytes, or with --check, --binary missed a target. 77: the lab cannot run here.
 """
 

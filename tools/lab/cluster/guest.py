@@ -1,10 +1,19 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Boots Debian under qemu, installs the package, uses it as a new administrator would, and prints a table of the results.
 
+Namespaces have no kernel of their own, so they cannot show what NFS, a reboot or a power cut does. Here an ordinary user with a private home
+follows the README on Debian 12, and a namespace is the cluster's second host.
+
 {steps}
 
 Each step sets the cluster up first if it needs it. Every run starts with fresh disks, and the guest has no route out of the lab.
-Needs root. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
+A power cut loses the guest's page cache, but does not model a disk's own cache. The guest is its own NFS server and only client.
+
+The first run builds an image from apt's Debian mirror, and keeps it in build/lab/guest. Without KVM, on two busy cores, that takes 2 minutes,
+and the default steps about 10. Each run leaves its commands and their output in build/lab/guest-logs.
+
+This lab is not part of `./dev test` or `./dev lab all`.
+Needs root on x86-64. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
 """
 
 import argparse

@@ -31,6 +31,8 @@ ROUTE  rsync            `rsync -az --delete` from a daemon, which does not encry
 
 The source's data changes in place. The clock runs from the source's command to the last host, and includes a final sync. Bytes are those that a
 host receives, with packet headers. Rows with the same pair, rate and hosts share their runs, and every copy is compared with the source.
+Each row prints its target, and whether it was met. The first run installs Go and Node.js with micromamba (see --pairs-in).
+
 Needs root. Exit code 1: a command failed, a copy is wrong, or with --check a row missed its target. 77: the lab cannot run here.
 """
 
