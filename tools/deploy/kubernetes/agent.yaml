@@ -174,6 +174,7 @@ spec:
           args: [--log-format, json, kubernetes, node, "{\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"drain_timeout\":240,\"follows_zone\":true,\"models\":\"/models/names\",\"pod_credentials\":\"/credentials\",\"proc\":\"/host/proc\",\"report\":\"/state/status\",\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: XDG_STATE_HOME, value: /state} # the default lies in store.path
           readinessProbe:
             exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
             timeoutSeconds: 5

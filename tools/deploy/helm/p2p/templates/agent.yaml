@@ -188,6 +188,7 @@ spec:
           args: [--log-format, json, {{ include "p2p.role" (list "node" (merge $own $node $zone)) }}]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: XDG_STATE_HOME, value: /state} # the default lies in store.path
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
           {{- include "p2p.resources" (list .Values.agent.nodeResources "16Mi" "256Mi") | nindent 10 }}
