@@ -4,8 +4,15 @@
 {steps}
 
 Each step installs the chart first if it needs it. The lab changes no global setting, and removes the cluster however it ends.
+
+One node runs the machine's containerd, and the other containerd 2, which `./dev` unpacks from Debian forky into build/lab.
+Each has a disk of 2 GiB for containerd, the kubelet and the store. The kubelet collects images from 85 % down to 80 %, and evicts pods
+from 90 %. It checks only every 10 s, so the steps that fill a disk sample it every 20 ms, and fail if it ever reaches 90 %.
+An image "of 5 %" takes that much in containerd, which keeps its layer of 2.5 % both packed and unpacked. The kubelet's collector runs
+every five minutes, so `churn` imitates it. `longlived` waits for the real one, and takes 11 minutes.
+
 `./dev lab kubernetes random --help` describes a faster lab, which changes a cluster at random.
-Needs root. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
+Needs root and loop devices. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
 """
 
 import argparse
