@@ -157,7 +157,8 @@ Scenario unequal_fleet(std::uint64_t seed, Random random) {
   if (s.size_bytes <= 128 * kMinChunkBytes)
     s.head_start += whole_us(3 * kMinChunkBytes / s.slow_rate);
   s.direct = random.chance(0.5);
-  if (s.peers <= 40 && random.chance(0.5)) {
+  // Each content gets at least as many chunks as a single one.
+  if (s.peers <= 40 && s.size_bytes >= 90 * kMinChunkBytes && random.chance(0.5)) {
     s.contents = 2 + static_cast<std::uint32_t>(random.below(2));
     s.head_start += whole_us(3 * s.contents * kMinChunkBytes / s.slow_rate);
   }
