@@ -196,7 +196,7 @@ void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   queue_.set_extra_slots(state_.chunks_for_extras(ConnectionUse::kAcceptedExtra));
-  // What a swarm gains on a shared link, another may lose. Budget probes that link as a whole.
+  // On a shared link, one swarm's gain may be another's loss. Budget probes that link as a whole.
   queue_.set_probed_slots(is_shared ? 0 : probe_.slots());
   queue_.set_trial_slots(trial_slots());
   update_rank();

@@ -16,8 +16,8 @@ class LocalEngine;
 namespace p2p::images {
 
 struct ImageParts {
-  // Of all stored platforms, in the order in which they are best evicted: top layers first, and
-  // manifests last. Most layers are not checked, so an id may be unknown.
+  // The blobs of all stored platforms, in the order of eviction: top layers first, and manifests
+  // last. Most layers are not checked, so an id may be unknown.
   std::vector<ContentId> ids;
   // The config and layers that this host would pull. Nothing if a manifest is missing.
   std::optional<std::vector<Sha256>> needed;

@@ -52,7 +52,7 @@ class ImageService {
 
 // ---- clients ----
 
-// What a new node would get of an image while its registry is down.
+// The part of an image that a new node would get while its registry is down.
 enum class OutageState {
   kPending,     // it has not been pulled or checked yet
   kStored,      // all of it, from this host

@@ -43,7 +43,7 @@ class RunningImages {
   struct Image {
     ImageName name;  // what a new node would request
     std::set<Sha256> running = {};
-    // What this host would answer for the name in an outage, and what it has of that.
+    // The digest that this host would serve for the name in an outage, and its stored parts.
     std::optional<Sha256> served = std::nullopt;
     ImageParts parts = {};  // without `served`, those of a running version
   };
