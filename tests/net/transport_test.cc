@@ -265,6 +265,43 @@ TEST_CASE("what was sent before a close arrives before the other side sees it") 
   CHECK(find<Received>(pair.server_events) != nullptr);
 }
 
+TEST_CASE("the last messages of a peer that has exited arrive, although a write to it fails") {
+  init_crypto();
+  Pair pair;
+  std::optional<Transport> peer;
+  peer.emplace(pair.loop, Pair::config({}),
+               [&](const Event& event) { pair.note(pair.client_events, event); });
+  REQUIRE(pair.server.listen(kAnyPort).has_value());
+  const ConnectionId id = peer->dial(pair.server.local(), pair.psk);
+  pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
+  const ConnectionId accepted = pair.server_events.front().connection;
+
+  // The limit keeps the messages unread for a second.
+  const auto bandwidth = std::make_shared<Bandwidth>();
+  bandwidth->set_limits({.down = 30'000}, Loop::now());
+  pair.server.limit(accepted, bandwidth);
+  peer->send(id, peer::Message(peer::Join{}));
+  pair.server.send(accepted, peer::Message(peer::Join{}));
+  pair.run_until(
+      [&] { return find<Received>(pair.client_events) && find<Received>(pair.server_events); });
+
+  constexpr int kMessages = 150;
+  const peer::Bye large{peer::ByeReason::kStopping, std::string(200, 'x')};
+  for (int i = 0; i < kMessages; ++i) peer->send(id, peer::Message(large));
+  peer->close(id);
+  pair.run_until([&] { return find<Flushed>(pair.client_events) != nullptr; });
+  peer.reset();
+
+  pair.run_until([&] {
+    pair.server.send(accepted, peer::Message(peer::Request{5}));
+    return find<Closed>(pair.server_events) != nullptr;
+  });
+  const auto is_message = [](const Event& event) {
+    return std::holds_alternative<Received>(event.what);
+  };
+  CHECK(std::ranges::count_if(pair.server_events, is_message) == 1 + kMessages);
+}
+
 TEST_CASE("a burst is held against the queue's limit only where the other side does not take it") {
   init_crypto();
   Pair pair;

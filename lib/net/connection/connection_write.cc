@@ -245,7 +245,7 @@ void Connection::write_next(std::size_t payload_bytes) {
     if (!part.empty()) parts[count++] = uv_buffer(part);
   auto* const stream = reinterpret_cast<uv_stream_t*>(&socket_);
   const int taken = uv_try_write(stream, parts.data(), count);
-  if (taken < 0 && taken != UV_EAGAIN) return close(socket_error("cannot send to", remote_, taken));
+  if (taken < 0 && taken != UV_EAGAIN) return on_written(taken);
   auto left = static_cast<std::size_t>(std::max(taken, 0));
   uv_buf_t* next = parts.data();
   for (; count > 0 && left >= next->len; --count) left -= (next++)->len;
@@ -279,6 +279,12 @@ void Connection::note_data_frame(std::size_t bytes, bool was_held, Time now) {
 }
 
 void Connection::on_written(int status) {
+  // A peer that has exited may have sent its last Haves and its Bye before. So this write never
+  // ends, and the connection closes when all has been read.
+  if ((status == UV_EPIPE || status == UV_ECONNRESET) && budget_ == &kSwarmBudget && !ended_) {
+    writing_ = true;
+    return;
+  }
   if (status != 0) return close(socket_error("cannot send to", remote_, status));
   const Time now = Loop::now();
   // Messages that queue behind a draining chunk say nothing about the rate.
