@@ -71,6 +71,7 @@ void Coordinator::on_timeout(Time now) {
   const bool pings = now >= next_ping_;
   if (pings) next_ping_ = now + kPingInterval;
   const Duration timeout = plan_.timeout;
+  const bool is_cut_off = pings && now - progressed_ > timeout && handlers_.is_cut_off();
   for (std::size_t number = 0; number < logins_.started(); ++number) {
     const Member& member = members_[number];
     if (pings) send(number, {});
@@ -87,6 +88,8 @@ void Coordinator::on_timeout(Time now) {
       give_up(member.state == State::kStarting ? "its shell did not start p2p, and was silent for "
                                                : "no response for ",
               timeout);
+    else if (is_receiving && is_cut_off && member.progress.bytes + member.progress.received == 0)
+      give_up("it has received nothing for ", timeout);
     else if (is_receiving && now - progressed_ > kStuckTimeouts * timeout)
       give_up(
           "its disk or network may hang, or another process is writing the target: no progress "

@@ -48,6 +48,9 @@ class Coordinator {
     std::function<void(std::size_t, const Result<std::vector<Done>>&)> on_outcome;
     std::function<void(std::optional<std::size_t> sender, const std::string&)> warn;
     std::function<void(std::size_t, const std::string& reason)> on_left_agent = nullptr;
+    // Whether this host is known to be cut off from some others. A host that has received nothing
+    // then fails after one timeout without progress.
+    std::function<bool()> is_cut_off = [] { return false; };
   };
   struct Totals {
     std::size_t hosts = 0, done = 0, failed = 0;

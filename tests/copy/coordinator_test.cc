@@ -26,7 +26,7 @@ struct TestCopy {
               [](std::size_t) {}, [this](std::size_t to, const Frame& frame) { last[to] = frame; },
               nullptr,
               [this](std::size_t host, const auto& outcome) { is_ok[host] = bool(outcome); },
-              nullptr},
+              nullptr, nullptr, [this] { return is_cut_off; }},
              now) {
     core.on_timeout(now);
     core.on_ready(0, now);
@@ -38,6 +38,7 @@ struct TestCopy {
   }
 
   Time now;
+  bool is_cut_off = false;
   std::size_t started = 0;
   std::deque<std::size_t> waiting;  // in the order of their starts
   std::map<std::size_t, Frame> last;
@@ -120,6 +121,17 @@ TEST_CASE("a silent host fails, and so does one that responds without progress")
   CHECK_FALSE(test.core.is_finished());
   test.run(1s, {0, 2});
   CHECK((test.core.is_finished() && !test.is_ok.at(2)));
+}
+
+TEST_CASE("a source that is cut off soon gives up on the hosts that have received nothing") {
+  TestCopy test(2);
+  for (const std::size_t host : {1, 2}) test.core.on_ready(host, test.now);
+  test.core.on_frame(2, frame_of(Progress{1, 100}), test.now);
+  test.is_cut_off = true;
+  test.run(29s, {0, 1, 2});
+  CHECK(test.is_ok.empty());
+  test.run(3s, {0, 1, 2});
+  CHECK(test.is_ok == std::map<std::size_t, bool>{{1, false}});
 }
 
 TEST_CASE("the streams of a host that fails are closed at the source") {

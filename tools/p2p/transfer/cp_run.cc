@@ -57,7 +57,8 @@ class CopyRun {
              std::bind_front(&CopyRun::on_change, this),
              std::bind_front(&CopyRun::on_outcome, this),
              std::bind_front(&CopyRun::on_warning, this),
-             std::bind_front(&CopyRun::on_left_agent, this)},
+             std::bind_front(&CopyRun::on_left_agent, this),
+             [] { return find_neighbour_overflow().has_value(); }},
             began_),
         shells_(names_.size()) {}
 
