@@ -714,7 +714,12 @@ void Evictor::check_reserve() {
     return net::log_info("evicting chunks of an on-demand mount" + shortage.reason);
   if (std::exchange(is_below_reserve_, is_short) == is_short) return;
   const std::string name = "the disk of " + cache_.catalog()->folder().string();
-  if (!is_short) return net::log_info(name + " has enough free space (--min-free) again");
+  if (!is_short) return net::log_info(name + " has enough free space again");
+  const std::uint64_t total = disk()->total_bytes;
+  if (limits_.expected_free(total) == limits_.critical_free.bytes_on(total))
+    return net::log_warn(name, " is ", format_bytes(shortage.bytes),
+                         " short of its reserve, so the store keeps only what is pinned or in use. "
+                         "Free some space, or lower --critical-free");
   net::log_warn(name, " is ", format_bytes(shortage.bytes),
                 " short of its reserve, so unpinned contents are evicted at most ",
                 kRecentSeconds / 60,
