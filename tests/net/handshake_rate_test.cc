@@ -1,5 +1,7 @@
 // How often one address may connect, and how often it may be connected. The rates here are such
 // that no token comes back in the time of a test.
+#include <sys/resource.h>
+
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <memory>
@@ -175,4 +177,35 @@ TEST_CASE("by default a thousand peers behind one address are let in at once") {
   for (int i = 0; i < 1000; ++i) REQUIRE(limiter.allow(gateway, Time{}));
   CHECK_FALSE(limiter.allow(gateway, Time{}));
   CHECK(limiter.allow(gateway, Time{} + std::chrono::milliseconds(50)));
+}
+
+TEST_CASE("a crowd pushes out silent handshakes, and is turned away beside those that go on") {
+  rlimit before{};
+  REQUIRE(getrlimit(RLIMIT_NOFILE, &before) == 0);
+  const rlimit few{128, before.rlim_max};
+  constexpr std::size_t kHalfOpen = 21;  // by plan_descriptors() and the constructor of Transport
+  REQUIRE(setrlimit(RLIMIT_NOFILE, &few) == 0);
+  TransportConfig config = config_of(false);
+  config.timeouts.handshake = config.timeouts.slow_handshake = std::chrono::hours(1);
+  config.short_messages = true;
+  Listening server(config);
+  REQUIRE(setrlimit(RLIMIT_NOFILE, &before) == 0);
+
+  Socket silent = Socket::dial(server.where);
+  std::vector<std::pair<Socket, Bytes>> slow;  // each with its last message
+  for (std::size_t i = 0; i < kHalfOpen; ++i) {
+    Handshake handshake(Handshake::Role::kInitiator, {KeyPair::random(), {server.psk}});
+    Socket socket = Socket::dial(server.where);
+    REQUIRE(socket.send(handshake.take_output()));
+    REQUIRE(handshake.on_bytes(socket.receive(kReadBytes)).has_value());
+    slow.emplace_back(std::move(socket), handshake.take_output());
+  }
+  CHECK(is_told_busy(silent));
+
+  Socket late = Socket::dial(server.where);
+  CHECK(is_told_busy(late));
+  for (auto& [socket, last] : slow) {
+    REQUIRE(socket.send(last));
+    CHECK_FALSE(socket.ends_within(std::chrono::milliseconds(20)));
+  }
 }

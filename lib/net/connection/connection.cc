@@ -51,6 +51,11 @@ void Connection::turn_away(int socket) {
   if (!closed_) start();
 }
 
+void Connection::push_out() {
+  if (!finishing_) write(handshake_refusal(HandshakeRefusal::kBusy));
+  close(Error{ErrorCode::kLimit, "too many pending handshakes"});
+}
+
 void Connection::dial() {
   self_ = shared_from_this();
   const sockaddr_storage address = sockaddr_of(remote_);

@@ -64,6 +64,10 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   ConnectionId id() const { return id_; }
   const Endpoint& remote() const { return remote_; }
   bool handshaking() const { return !session_.has_value() && !closed_; }
+  // For an incoming handshake: its first message was valid, and has a response.
+  bool has_shown_secret() const { return written_ > 0 && !finishing_; }
+  // Ends an incoming handshake at once. The other side is told to come back.
+  void push_out();
   // After the shortest timeout: false while slow round trips explain the delay.
   bool is_handshake_overdue(Time now, Duration longest);
   bool closed() const { return closed_; }

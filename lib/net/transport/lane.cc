@@ -66,15 +66,18 @@ void Lane::add(std::shared_ptr<Connection> connection, Deadlines& handshakes) {
   connections_.emplace(connection->id(), std::move(connection));
 }
 
+// If each newcomer pushed out the oldest handshake, none would end once a crowd makes them slow.
 void Lane::make_room_for_handshake() {
-  if (half_open_.size() >= config_.max_half_open)
-    if (const auto oldest = half_open_.front().second.lock(); oldest && oldest->handshaking())
-      oldest->close(Error{ErrorCode::kLimit, "too many pending handshakes"});
-  while (!half_open_.empty()) {
-    const auto oldest = half_open_.front().second.lock();
-    if (oldest && oldest->handshaking()) break;
-    half_open_.pop_front();
-  }
+  if (half_open_.size() <= config_.max_half_open) return;
+  std::erase_if(half_open_, [](const auto& each) {
+    const auto connection = each.second.lock();
+    return !connection || !connection->handshaking();
+  });
+  if (half_open_.size() <= config_.max_half_open) return;
+
+  for (const auto& [deadline, each] : half_open_)
+    if (const auto connection = each.lock(); !connection->has_shown_secret())
+      return connection->push_out();
 }
 
 void Lane::close_soon(std::weak_ptr<Connection> connection) {
@@ -161,9 +164,9 @@ void Lane::sweep() {
 void Lane::adopt(ConnectionId id, int socket, Endpoint remote) {
   run([this, id, socket, remote] {
     auto connection = std::make_shared<Connection>(*this, id, remote, false, config_.listen);
-    make_room_for_handshake();
     add(connection, half_open_);
     connection->adopt(socket);
+    make_room_for_handshake();
   });
 }
 

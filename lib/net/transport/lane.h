@@ -37,8 +37,8 @@ class DrainWatch;
 
 struct LaneConfig {
   HandshakeConfig listen;
-  // Incoming connections in their handshake; one more pushes out the oldest, so that a flood cannot
-  // lock others out.
+  // Incoming connections in their handshake. One more pushes out the oldest that has shown no
+  // secret, which may be itself. So a flood cannot lock others out.
   std::size_t max_half_open = 1024;
   ConnectionTimeouts timeouts;
   std::shared_ptr<BufferPool> buffers = std::make_shared<BufferPool>();  // lanes may share one

@@ -154,7 +154,7 @@ void Transport::on_incoming(int status) {
   const Endpoint from = endpoint_of(reinterpret_cast<const sockaddr*>(&remote));
   const bool has_room = sockets_ < max_sockets_;
   const bool admitted = has_room && admit(from.address);
-  if (has_room && !admitted) {
+  if (!admitted) {
     // Whoever is honest hears that it may come again. Nothing is waited for.
     const Bytes busy = handshake_refusal(HandshakeRefusal::kBusy);
     ::send(socket, busy.data(), busy.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
