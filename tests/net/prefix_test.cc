@@ -29,6 +29,14 @@ struct Update {
   Sender other{product, content};
   const PrefixKey key = other.peer().prefix_key();
 
+  // The product refuses offers until its thread has attached the content, which precedes this.
+  Update() {
+    product.command([this](Transport& transport) {
+      transport.send(other.id(), peer::Message(peer::Cancel{0}));
+    });
+    other.peer().expect<peer::Cancel>();
+  }
+
   RandomChunks with_plan() const {
     RandomChunks chunks(1, kMinChunkBytes);
     chunks.chunks.clear();
