@@ -22,7 +22,7 @@ Status Network::listen(const Endpoint& where) {
     if (node_->transport().listen({where.address, config_.preferred_port})) return {};
     net::log_warn("port ", config_.preferred_port,
                   " from this content's previous link is in use by another process; the link "
-                  "has changed, and the old one no longer reaches this host");
+                  "has changed, and the old one does not reach this seeder");
   }
   return node_->transport().listen(where);
 }

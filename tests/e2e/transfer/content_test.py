@@ -138,6 +138,15 @@ class Contents(EndToEnd):
         states = list((self.folder / "state/p2p/seeds").iterdir())
         self.assertEqual([path.stat().st_mode & 0o777 for path in states], [0o600])
 
+    def test_a_stored_link_reaches_its_seeder_although_the_path_now_has_another_id(self):
+        source = self.random_file("app/data.bin", 100_000).parent
+        self.random_file("app/more.bin", 100_000)
+        seeder, link = self.seed(source, "--chunking", "fixed")
+        seeder.stop()
+        _, again = self.seed(source, "--link", link)
+        self.assertEqual(link, again)
+        self.assertEqual(self.run_p2p("fetch", link, "-o", self.folder / "copy").wait(), OK)
+
     def test_inspect_gives_the_id_that_seed_gives_and_reads_links(self):
         source = self.random_file("source.bin", 100_000)
         seeder, link = self.seed(source)

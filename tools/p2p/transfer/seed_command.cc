@@ -138,6 +138,9 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
     P2P_ASSIGN(state, load_seed_state(request.link->content));
     if (network.cluster_keys.empty()) request.link->secret = state->secret;
     if (any_port) network.preferred_port = state->port;
+  } else if (const auto earlier = load_seed_state(request.link->content); earlier && any_port) {
+    // This host has made the link, which may name nothing but that port.
+    network.preferred_port = earlier->port;
   }
   std::unique_ptr<engine::LocalEngine> local =
       std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
