@@ -59,13 +59,16 @@ class Deployment:
 cd -P {shlex.quote(str(by_address))}/"$1" || exit 255
 shift
 sleep {login_s}
-exec nsenter --net="/run/netns/{bed.network.namespace('${PWD##*/}')}" \\
+exec nice -n 19 nsenter --net="/run/netns/{bed.network.namespace('${PWD##*/}')}" \\
   env -i HOME="$PWD" PATH={shlex.quote(str(programs))}:/usr/bin:/bin P2P_NO_AGENT=true sh -c "$*"
 """)
         (programs / "rsh").chmod(0o755)
 
     def _start_cp(self, name: str, *arguments: object) -> None:
-        """The hosts' processes are children of `cp`. Its PID namespace ends them with it, and it is no server, or they would inherit its priority."""
+        """The hosts' processes are children of `cp`. Its PID namespace ends them with it.
+
+        They lower their own priority, in place of a server's higher one, which they would inherit.
+        """
         bed = self._bed
         bed.launch(name, SOURCE, "unshare", "--pid", "--kill-child", "--mount-proc", self._binary, "cp", *arguments,
                    "--hosts", bed.folder / "hosts", "--rsh", shlex.quote(str(bed.folder / "bin/rsh")), "--no-agent")
