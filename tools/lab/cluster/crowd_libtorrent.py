@@ -35,6 +35,7 @@ class Tracker(http.server.ThreadingHTTPServer):
 
     def server_bind(self) -> None:
         """Skips the reverse lookup of the address, since the lab has no DNS."""
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.socket.bind(self.server_address)
 
 

@@ -18,10 +18,13 @@ KIND                    Mbit/s  figure                                       tar
        delta-time       40      its time                                     0.55 by from, 0.8 by follow
        delta-time-1g    1000    its time                                     2 by follow
        replicas         200     bytes of the update, at 2 followers          0.45
-       crowd            20      bytes of the update, at 8 followers          7.5 MiB for nodejs; rsync does not run
+       crowd            20      bytes of the update, at 8 followers          7.5 MiB for nodejs
+       peers-one        20      time of the update by fetch, from, torrent   none; not for go
+       peers-crowd      20      the same, to 8 hosts                         none; not for go
        small            200     bytes of the venv's update                   2 by every route
 
 ROUTE  rsync            `rsync -az --delete` from a daemon, which does not encrypt
+       torrent          `tar --zstd`, libtorrent over TCP with a tracker, and unpacking on each host
        fetch            `seed`, and `fetch --update --delete`, without agents
        from             the same, with `seed --from OLD`
        agents           `seed` and `fetch` through an agent on each host

@@ -5,11 +5,13 @@ import os
 import pathlib
 
 from tools.lab.bench.real_trees import RSYNC_PORT, rsync_daemon
+from tools.lab.cluster import busy_libtorrent
 from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.crowd_routes import LIBTORRENT
 from tools.lab.cluster.deployment import Deployment
-from tools.lab.cluster.home_testbed import SOURCE
+from tools.lab.cluster.home_testbed import SOURCE, TRACKER
 from tools.lab.cluster.versions_pairs import Pair
-from tools.lab.cluster.versions_rows import RSYNC
+from tools.lab.cluster.versions_rows import RSYNC, TORRENT
 from tools.lab.cluster.versions_testbed import VersionsTestbed, contents_of
 
 COPY = "got"
@@ -71,6 +73,37 @@ class Rsync(Route):
         for host in bed.hosts:
             bed.launch(host, host, "rsync", "-az", "--delete", url, COPY)
         self._await_hosts()
+
+
+class Torrent(Route):
+    """The source packs each version, and a host unpacks it in place of its copy."""
+
+    UNPACK = 'until [ -e "$1" ]; do sleep 0.1; done; rm -rf "$2" && mkdir new && tar --zstd -xf "$1" -C new && mv new/* "$2" && rmdir new'
+
+    def _prepare(self) -> None:
+        busy_libtorrent.check_installed()
+
+    def _send(self, previous: pathlib.Path | None) -> None:
+        bed = self._bed
+        step = "update" if previous else "first"
+        data, torrents, archive = bed.home(SOURCE) / step, bed.folder / f"{step}-torrents", f"{step}.tar.zst"
+        data.mkdir()
+        bed.launch(SOURCE, SOURCE, "tar", "--zstd", "-cf", data / archive, bed.original.name)
+        bed.finish(SOURCE, TIMEOUT_S)
+
+        tracker = bed.network.address(TRACKER)
+        bed.launch(TRACKER, TRACKER, *LIBTORRENT, "tracker", torrents, data, tracker)
+        bed.first_line(TRACKER, TIMEOUT_S)
+        peers = {f"{host}-peer": host for host in (SOURCE, *bed.hosts)}
+        for name, host in peers.items():
+            bed.launch(name, host, *LIBTORRENT, "peer", torrents, step, tracker, bed.network.address(host))
+            bed.send_line(name, "")
+
+        for host in bed.hosts:
+            bed.launch(host, host, "sh", "-c", self.UNPACK, "sh", archive, COPY)
+        self._await_hosts()
+        for name in (TRACKER, *peers):
+            bed.kill(name)
 
 
 class Fetch(Route):
@@ -160,4 +193,5 @@ class Replicas(Follow):
         return super()._publish("--copies", self.holders, *self._cluster, *flags)
 
 
-ROUTES: dict[str, type[Route]] = {RSYNC: Rsync, "fetch": Fetch, "from": FetchFrom, "agents": Agents, "follow": Follow, "cp": Cp, "replicas": Replicas}
+ROUTES: dict[str, type[Route]] = {RSYNC: Rsync, TORRENT: Torrent, "fetch": Fetch, "from": FetchFrom, "agents": Agents, "follow": Follow, "cp": Cp,
+                                  "replicas": Replicas}

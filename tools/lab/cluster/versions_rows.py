@@ -7,9 +7,9 @@ from typing import NamedTuple
 from tools.lab.cluster.comparison import Figures, medians, ratios
 
 GO, NODEJS, VENV, OWN = "go", "nodejs", "venv", "own"
-RSYNC = "rsync"
+RSYNC, TORRENT = "rsync", "torrent"
 EVERY_ROUTE = ("fetch", "from", "agents", "follow", "cp")
-CROWD_HOSTS, CROWD_MIB, REPLICA_FOLLOWERS = 8, 7.5, 2
+CROWD_HOSTS, CROWD_MBIT, CROWD_MIB, REPLICA_FOLLOWERS = 8, 20, 7.5, 2
 
 
 class Figure(enum.StrEnum):
@@ -92,4 +92,7 @@ def rows_of(pair: str) -> Iterator[Row]:
         yield from (Row(kind, Setting(pair, mbit), route, figure, limit) for route, limit in limits.items())
     yield Row("replicas", Setting(pair, 200, REPLICA_FOLLOWERS), "replicas", Figure.UPDATE_MIB, 0.45)
     if pair != GO:
-        yield Row("crowd", Setting(pair, 20, CROWD_HOSTS), "follow", Figure.UPDATE_MIB, CROWD_MIB if pair == NODEJS else None, is_relative=False)
+        crowd = Setting(pair, CROWD_MBIT, CROWD_HOSTS)
+        yield Row("crowd", crowd, "follow", Figure.UPDATE_MIB, CROWD_MIB if pair == NODEJS else None, is_relative=False)
+        for kind, setting in (("peers-one", Setting(pair, CROWD_MBIT)), ("peers-crowd", crowd)):
+            yield from (Row(kind, setting, route, Figure.UPDATE_S, None, is_relative=route != TORRENT) for route in ("fetch", "from", TORRENT))
