@@ -2,7 +2,6 @@
 
 #include <thread>
 
-#include "net/log.h"
 #include "net/transport/lane.h"
 #include "node/own_address.h"
 #include "os/resources.h"
@@ -18,12 +17,9 @@ constexpr Duration kStorePoll = std::chrono::milliseconds(2);
 Network::Network(net::Loop& loop, NetworkConfig config) : loop_(loop), config_(std::move(config)) {}
 
 Status Network::listen(const Endpoint& where) {
-  if (where.port == 0 && config_.preferred_port != 0) {
-    if (node_->transport().listen({where.address, config_.preferred_port})) return {};
-    net::log_warn("port ", config_.preferred_port,
-                  " from this content's previous link is in use by another process; the link "
-                  "has changed, and the old one does not reach this seeder");
-  }
+  if (where.port == 0 && config_.preferred_port != 0 &&
+      node_->transport().listen({where.address, config_.preferred_port}))
+    return {};
   return node_->transport().listen(where);
 }
 

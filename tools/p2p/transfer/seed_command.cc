@@ -147,6 +147,10 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   P2P_TRY(local->start());
   if (!state) return local;
   if (any_port && state->port == 0) state->port = local->network().local().port;
+  if (any_port && state->port != local->network().local().port)
+    net::log_warn("port ", state->port,
+                  " from this content's previous link is in use by another process; the link "
+                  "has changed, and the old one no longer reaches this host");
   if (Status saved = save_seed_state(request.link->content, *state); !saved)
     net::log_warn("cannot save the seed's state, so the link will change next time: " +
                   saved.error().message);
