@@ -16,7 +16,12 @@
   all               all of the above; the default without --random
   random-SEED       a random load
 
-docs/performance.md explains the figures. Needs root. Exit code 1: a fetch failed, timed out or gave wrong bytes. 77: a row cannot run here.
+Times run from the start of the first command to the exit of the last, and bytes are counted at the switch port. CPU time is that of agents,
+tracker and mounts; if `CPU idle` is near 0, a run has measured the cores and not the links. Each run has a new network, new agents and empty stores
+on tmpfs, and the contenders reverse their order every round. Links add no delay beyond their queues. A random load is marked CLIFF if a round
+takes longer than 1.4 times the bound plus 0.5 s, which does not change the exit code.
+
+Needs root. Exit code 1: a fetch failed, timed out or gave wrong bytes. 77: a row cannot run here.
 """
 
 import argparse

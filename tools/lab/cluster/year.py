@@ -11,7 +11,7 @@ A figure is that of the busier agent, of the follower, or of the tracker. An ope
 Only the first agent restarts, which ends when it responds. The other processes run all year.
 
 The lab fails if an idle agent takes 1 % of a core at the end, or if one more operation takes 1.5 times as long as after a tenth. In `bounded`,
-it also limits the growth of memory and of the store. All rows take about 70 minutes, and docs/performance.md has their figures.
+it also limits the growth of memory and of the store. All rows take about 70 minutes.
 
 Needs root, and minio and s5cmd, which it installs from conda-forge if micromamba is there.
 Exit code 1: a command failed, a copy is wrong, or a target is missed. 77: the lab cannot run here.
