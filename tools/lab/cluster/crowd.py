@@ -93,7 +93,7 @@ def main() -> int:
     parser.add_argument("rows", nargs="*", metavar="ROW")
     parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
-    parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in the rows medium and slow-tracker")
+    parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in the tracker's rows, except closed, killed and frozen")
     parser.add_argument("--check", action="store_true", help="fail if --binary misses a target")
     parser.add_argument("--rounds", type=positive(int), default=1, help="runs of each contender; each must meet the target (default: 1)")
     parser.add_argument("--congestion", metavar="NAME", default=network.machine_congestion(),
