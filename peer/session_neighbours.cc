@@ -294,9 +294,11 @@ void Session::on_closed(ConnectionId id, CloseCause cause, Time now) {
   const PeerConnection* const connection = connections_.find(id);
   if (connection == nullptr) return;
 
-  // A busy source cannot say whether it sends, so it is assumed to.
-  if (cause == CloseCause::kBusy && connection->stage == Stage::kDialling && connection->dialled &&
-      addresses_.find(*connection->dialled)->may_be_source) {
+  // A busy source cannot say whether it sends, so it is assumed to. Linux forgets a connection
+  // whose SYN-ACK waits for seconds in a full uplink, and then resets it.
+  if (connection->stage == Stage::kDialling && connection->dialled &&
+      ((cause == CloseCause::kBusy && addresses_.find(*connection->dialled)->may_be_source) ||
+       (cause == CloseCause::kReset && is_crowded_source(*connection, kCrowdedHandshake, now)))) {
     supply_.on_refused(*connection->dialled, now);
     return remove(id, Ending::kRefused, now);
   }

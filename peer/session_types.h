@@ -41,7 +41,8 @@ enum class Verdict { kVerified, kMisfit, kUnstored };
 // For kUnreadable, see Swarm::on_chunk_unreadable().
 enum class SendResult { kSent, kStopped, kUnreadable };
 // kBusy: the peer has responded to a dial that it takes no more connections now.
-enum class CloseCause { kLost, kBusy };
+// kReset: TCP had connected, and the connection has ended without a reason.
+enum class CloseCause { kLost, kBusy, kReset };
 
 // Connect and shake hands. The driver passes it to on_dialling() at once.
 struct Dial {

@@ -109,6 +109,18 @@ TEST_CASE_METHOD(Waiter, "only a source that is out of connections is worth wait
   CHECK(wait_for_dial() <= kFirstRedial + 10ms);
 }
 
+TEST_CASE_METHOD(Waiter, "a dial that a source resets after seconds is a turn, but not for ever") {
+  fails(source, CloseCause::kReset);
+  CHECK_FALSE(is_in_line());
+
+  for (unsigned failures = 1; failures <= kMaxFailures; ++failures) {
+    wait_for_dial();
+    wait(2s);
+    fails(source, CloseCause::kReset);
+    CHECK(is_in_line() == (failures < kMaxFailures));
+  }
+}
+
 TEST_CASE_METHOD(Waiter, "a refusal that tells of no source is no evidence") {
   candidates({place(2)});
   REQUIRE(answers(2, place(2), 2));

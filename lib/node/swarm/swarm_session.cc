@@ -65,6 +65,11 @@ FetcherList::Parting parting_by(peer::ByeReason reason) {
   }
 }
 
+peer::CloseCause close_cause_of(const Error& why) {
+  if (why.cause == Cause::kServerBusy) return peer::CloseCause::kBusy;
+  return why.cause == Cause::kConnectionLost ? peer::CloseCause::kReset : peer::CloseCause::kLost;
+}
+
 std::uint64_t wire_bytes_of(const net::Opened& opened) {
   return opened.wire_bytes ? opened.wire_bytes->load(std::memory_order_relaxed) : 0;
 }
@@ -332,7 +337,7 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
     outlines_.forget(id);
     prefixes_.forget(id, open_.empty());
   }
-  tell(&peer::Session::on_closed, id, is_busy ? peer::CloseCause::kBusy : peer::CloseCause::kLost);
+  tell(&peer::Session::on_closed, id, close_cause_of(why));
 }
 
 // The Byes go out at once, also from within a handler.
