@@ -28,20 +28,20 @@ os.environ["P2P_CORE_DUMPS"] = "1"
 
 @dataclasses.dataclass
 class Section:
-    """A table of figures, with its method in `note`."""
+    """A table of docs/performance.md, with its method in `note`. Its targets are printed on the terminal only."""
     title: str
     header: list
     rows: list  # of lists of cells
     targets: list = dataclasses.field(default_factory=list)  # of Target
     note: str = ""
 
-    def markdown(self):
+    def markdown(self, with_targets=True):
         lines = [f"## {self.title}", ""]
         if self.note:
             lines += [self.note, ""]
         lines += ["| " + " | ".join(self.header) + " |", "|" + "---|" * len(self.header)]
         lines += ["| " + " | ".join(map(str, row)) + " |" for row in self.rows]
-        if self.targets:
+        if self.targets and with_targets:
             lines += ["", "| target | measured | |", "|---|---|---|"]
             lines += [f"| {target.wanted} | {target.reached} | {target.verdict} |" for target in self.targets]
         return "\n".join(lines) + "\n"
