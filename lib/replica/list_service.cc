@@ -22,7 +22,9 @@ class ListSession : public agent::PacedSession {
   ListSession(node::Node& node, std::vector<HostPort> trackers, const Query& query,
               ContactWatch watch, agent::Tell tell)
       : tell_(std::move(tell)),
-        lister_(query, query.extra != Query::Extra::kNone ? kOthersConnectTime : Duration::zero()),
+        // With gossip, further planners may still be found.
+        lister_(query, query.extra != Query::Extra::kNone ? kOthersConnectTime : Duration::zero(),
+                node.gossip() == nullptr ? std::optional(trackers.size()) : std::nullopt),
         // Any member may hold the reports of a name.
         links_(
             node, std::move(trackers), lister_, [this] { on_change(); },

@@ -78,7 +78,8 @@ bool Lister::awaits_pages(const Overview& best, Time now) const {
 }
 
 void Lister::decide(Time now) {
-  if (outcome_ || finished_.empty() || now - first_finished_ < linger_) return;
+  if (outcome_ || finished_.empty()) return;
+  if (sessions_.size() != planners_ && now - first_finished_ < linger_) return;
   const auto best = std::ranges::max_element(finished_, {}, [](const auto& each) {
     const Listing& listing = each.second;
     return std::tuple(!listing.hosts.empty(), listing.overview.hosts, listing.overview.is_settled,

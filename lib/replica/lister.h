@@ -26,9 +26,11 @@ class Lister : public Client {
     Time received;
   };
 
-  // Further planners get at least `linger` to connect after the first has responded.
-  explicit Lister(Query query = {Query::Kind::kPage}, Duration linger = {})
-      : query_(std::move(query)), linger_(linger) {}
+  // Further planners get at least `linger` to connect after the first has responded, unless all
+  // are connected. `planners` is their number, if that is known.
+  explicit Lister(Query query = {Query::Kind::kPage}, Duration linger = {},
+                  std::optional<std::size_t> planners = std::nullopt)
+      : query_(std::move(query)), linger_(linger), planners_(planners) {}
 
   void on_connected(SessionId id, Time) override { sessions_[id]; }
   void on_message(SessionId session, const Message& message, Time now) override;
@@ -54,6 +56,7 @@ class Lister : public Client {
 
   const Query query_;
   const Duration linger_;
+  const std::optional<std::size_t> planners_;
   std::map<SessionId, Session> sessions_;
   std::map<SessionId, Listing> finished_;
   std::map<SessionId, Response> responses_;

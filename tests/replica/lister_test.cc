@@ -27,6 +27,30 @@ TEST_CASE("a listing in which no host is up waits for other planners") {
   }
 }
 
+TEST_CASE("a listing waits for further planners only while one may still connect") {
+  const auto planners = GENERATE(as<std::optional<std::size_t>>(), 1, 2, std::nullopt);
+  Lister lister({.extra = Query::Extra::kHosts}, 500ms, planners);
+  const auto respond = [&](SessionId session, Time now) {
+    lister.on_connected(session, now);
+    lister.on_message(session, Overview{.hosts = 1, .is_settled = true}, now);
+  };
+  respond(1, {});
+  REQUIRE(lister.outcome().has_value() == (planners == 1U));
+  if (lister.outcome()) return;
+
+  SECTION("a second responds") {
+    respond(2, Time() + 10ms);
+    CHECK(lister.outcome().has_value() == (planners == 2U));
+  }
+  SECTION("the first responds again after a reconnection") {
+    lister.on_closed(1, Time() + 10ms);
+    respond(2, Time() + 20ms);
+    CHECK_FALSE(lister.outcome());
+  }
+  lister.on_timeout(Time() + 500ms);
+  CHECK(lister.outcome());
+}
+
 TEST_CASE("a short listing does not win while the pages of a longer one arrive") {
   Lister lister;
   for (const SessionId session : {1, 2}) lister.on_connected(session, {});
