@@ -15,7 +15,6 @@ set(topics
   deploy/deploy
   deploy/release
   deploy/pitfalls
-  deploy/script_flags
   downloads/url
   folders/tree
   folders/volumes
@@ -114,6 +113,7 @@ endforeach()
 add_e2e_classes(deploy/applications Hooks Shared Following)
 add_e2e_classes(deploy/kept_releases LinkedFile LinkedFileOfLastRelease LinkedFileOf9568d6f LinkedFileOfdb85a9e MissingFiles SlowBefore Messages Owners
                 RepeatedHook EditedFiles FollowerOfLastRelease SharedPathsOfLastRelease SharedArchive)
+add_e2e_classes(deploy/script_flags Scripts Installation Builds Rollbacks SharedPaths)
 add_e2e_classes(deploy/service Restarts Access OtherUser)
 add_e2e_classes(agent/attempts SameDisk SkippedStore Mounts Followers Access OtherLimits)
 add_e2e_classes(agent/engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)

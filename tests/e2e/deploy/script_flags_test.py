@@ -213,6 +213,8 @@ class Scripts(MockPrograms):
 
 @unittest.skipUnless(shutil.which("ansible-playbook"), "ansible-playbook is not installed")
 class Playbooks(MockPrograms):
+    """A playbook takes seconds of CPU time, so these tests are several classes, which run side by side."""
+
     def setUp(self):
         super().setUp()
         self.playbooks = shutil.copytree(DEPLOY / "ansible", self.folder / "ansible")
@@ -231,6 +233,8 @@ class Playbooks(MockPrograms):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
+
+class Installation(Playbooks):
     def test_the_playbooks_install_their_script(self):
         (source, first, old), (_, second, new) = (self.version(number) for number in range(2))
         self.play("release.yml", "rollback.yml", "--check", p2p_link=first, p2p_bad=new)
@@ -255,6 +259,20 @@ class Playbooks(MockPrograms):
                 self.assertIn(UPGRADE_STEP, said)
                 self.assertNotIn("changed: ", said)
 
+    def test_the_version_check_passes_a_host_without_p2p(self):
+        (self.playbooks / "check.yml").write_text(json.dumps([{
+            "hosts": "p2p_hosts", "gather_facts": False, "environment": {"PATH": str(self.folder / "empty")},
+            "tasks": [{"import_tasks": "roles/p2p/tasks/version.yml"}, {"assert": {"that": "p2p_version.rc != 0"}}]}]))
+        self.play("check.yml")
+
+    def test_the_script_of_an_earlier_version_is_replaced(self):
+        self.program(self.installed.name, "read -r link; echo unchanged")
+        self.mock_p2p("programs")
+        self.play("release.yml", p2p_link="x")
+        self.assertEqual(self.installed.read_text(), (DEPLOY / "release.sh").read_text())
+
+
+class Builds(Playbooks):
     def test_private_files_need_p2p_private(self):
         (self.version(0)[0] / "number").chmod(0o600)
         link = self.seed(self.folder / "v0")[1]
@@ -298,6 +316,8 @@ class Playbooks(MockPrograms):
         self.assertIn("is empty; refusing", self.play("release.yml", "-e", f"p2p_path={build}", code=HOST_FAILED))
         self.assertFalse(self.installed.exists() or self.app.exists())
 
+
+class Rollbacks(Playbooks):
     def test_a_rollback_fails_only_if_no_host_has_the_id(self):
         (_, first, _), (_, second, new) = (self.version(number) for number in range(2))
         self.release("release", first)
@@ -308,18 +328,6 @@ class Playbooks(MockPrograms):
         self.assertIn("no host has a release", self.play("rollback.yml", hosts=hosts, code=HOST_FAILED, p2p_bad="0123456789ab"))
         self.play("rollback.yml", hosts=hosts, p2p_bad=new)
         self.assertEqual(self.current(), "0")
-
-    def test_the_version_check_passes_a_host_without_p2p(self):
-        (self.playbooks / "check.yml").write_text(json.dumps([{
-            "hosts": "p2p_hosts", "gather_facts": False, "environment": {"PATH": str(self.folder / "empty")},
-            "tasks": [{"import_tasks": "roles/p2p/tasks/version.yml"}, {"assert": {"that": "p2p_version.rc != 0"}}]}]))
-        self.play("check.yml")
-
-    def test_the_script_of_an_earlier_version_is_replaced(self):
-        self.program(self.installed.name, "read -r link; echo unchanged")
-        self.mock_p2p("programs")
-        self.play("release.yml", p2p_link="x")
-        self.assertEqual(self.installed.read_text(), (DEPLOY / "release.sh").read_text())
 
     def test_p2p_link_may_be_the_short_id_of_a_kept_release(self):
         versions = [self.version(number) for number in range(2)]
@@ -346,6 +354,8 @@ class Playbooks(MockPrograms):
         said = self.play("release.yml", p2p_link=self.version(1)[1])
         self.assertRegex(said, r'"msg": \[\s*"p2p [0-9:.]+ warning: .*--shared uploads.*"\s*\]')
 
+
+class SharedPaths(Playbooks):
     def test_shared_paths_stay_until_p2p_unshare_ends_them(self):
         self.release("release", self.version(0)[1], "--shared", "uploads/", "--shared", "db/")
         self.play("release.yml", p2p_link=self.version(1)[1], p2p_unshare=["db"])
