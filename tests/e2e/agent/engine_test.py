@@ -443,8 +443,8 @@ class Mounts(Scenario):
         self.assertEqual(mount.stop(), OK)
 
     def check_several(self, ending, *flags):
-        """The first of three mounts ends while most of the content is still missing."""
-        self.serve_folder(2 * MIB, hold_at=2 * MIB)
+        """The first of three mounts ends while a third of the content is still missing."""
+        self.serve_folder(2 * MIB, hold_at=4 * MIB)
         first = self.host.mount(self.link, self.at, *flags)
         others = {at: self.host.start_mount(self.link, at, *flags) for at in (self.folder / "second", self.folder / "third")}
         for mount in others.values():
@@ -455,7 +455,8 @@ class Mounts(Scenario):
         self.relay.reset()
         for read in reads:
             read.result(DEADLINE)
-        self.assert_copies(self.relay, self.source, most=COPIES_WITH_READERS)
+        # The readers may cancel any request for the last third, which is then sent again. Starting over would take 1.67 copies.
+        self.assert_copies(self.relay, self.source, most=1.5)
         for mount in others.values():
             self.assertEqual(mount.stop(), OK)
 
