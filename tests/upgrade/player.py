@@ -105,7 +105,7 @@ class Cluster:
         self.job = job
         self.binaries = dict.fromkeys(("tracker", "agents", "commands"), job["released"])
         self.daemons, self.links, self.names = {}, {}, {}
-        self.cut_at_files = set()  # sources that the tested command seeded on the build host, with its default chunking
+        self.cut_at_files = set()  # sources that the tested command seeded, with its default chunking
         self.name_link, self.release, self.follow_flags = None, 0, None
         self.grants, self.has_exported = {}, False
         self.seen, self.log, self.printed, self.clock = {}, [], [], 0
@@ -203,7 +203,7 @@ class Cluster:
     def command(self, *words, host="host"):
         done = self.run(*map(self.expand, words), host=host)
         self.seen["exit"] = done.returncode
-        if words[0] == "seed" and "../build.sock" in words and self.binaries["commands"] != self.job["released"]:
+        if words[0] == "seed" and self.binaries["commands"] != self.job["released"]:
             self.cut_at_files.add(words[1].removeprefix("sources/"))
         if "--json" in words:
             self.printed = [json.loads(line) for line in done.stdout.splitlines()]
