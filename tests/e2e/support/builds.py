@@ -70,15 +70,16 @@ class Builds(Hosts):
         (source / "link").symlink_to("a.bin")
         self.binary = seeder
         self.start_cluster(key=True)
-        relay, link = self.serve_link(source)
+        link = self.serve_link(source)[1]
         content = self.publisher.run("inspect", "--json", source).json_lines()[0]["content"]
 
         self.binary = fetcher
         host = Host(self, "fetcher").start_agent(*self.network_flags)
-        host.run("fetch", link, "-o", "copy")
+        # The relay may see nothing: if a dial is slow, the seeder connects to the fetcher itself.
+        wire_bytes = host.run("fetch", link, "-o", "copy", "--json").json_lines()[-1]["bytes_wire"]
         self.assert_same(source, self.folder / "copy")
         self.assertIn("source", host.listed())
         self.assertEqual(host.run("inspect", "--json", source).json_lines()[0]["content"], content)
-        self.assertTrue(300_000 < relay.sent < os.path.getsize(source / "log.txt"), f"{relay.sent} bytes: not compressed")
+        self.assertTrue(300_000 < wire_bytes < os.path.getsize(source / "log.txt"), f"{wire_bytes} bytes: not compressed")
         self.assertEqual(self.seeder.stop(), OK)
         return host
