@@ -299,11 +299,16 @@ class Sizes(Scenario):
         host = self.agent("a")
         with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as waiting:
             request = json.dumps({"op": "fetch", "tell_open": True, "url": f"http://127.0.0.1:{silent.getsockname()[1]}/f"})
-            for _ in range(64):  # they take all threads, so that the abandoned ones stay queued
-                waiting.enter_context(self.send(host, request + '\n{"ping": true}')).recv(1000)
-            for _ in range(1100):
-                with self.send(host, request + '\n{"ping": true}') as client:
+
+            def ask(count, clients):
+                # In batches, so that all have asked before the first lookups time out, also on a busy machine.
+                for client in [clients.enter_context(self.send(host, request + '\n{"ping": true}')) for _ in range(count)]:
                     client.recv(1000)
+
+            ask(64, waiting)  # they take all threads, so that the abandoned ones stay queued
+            for _ in range(11):
+                with contextlib.ExitStack() as abandoned:
+                    ask(100, abandoned)
             with self.send(host, request) as client:
                 self.assertIn(b"1024 URL lookups are already pending", client.recv(1000))
 
