@@ -73,7 +73,9 @@ class PrivateCall {
   // Blocks.
   Result<Fd> connect(const std::string& token) const {
     Fd socket = client_.connect();
-    const std::stop_callback on_stop(stop_.get_token(), [&] { shutdown(socket.get(), SHUT_RDWR); });
+    // By value: `return` moves from `socket` while the loop's thread can still run the callback.
+    const std::stop_callback on_stop(stop_.get_token(),
+                                     [fd = socket.get()] { shutdown(fd, SHUT_RDWR); });
     const bool is_open =
         socket && net::send_all(socket, dump_exact(agent::PrivateTargetRequest{token}) + "\n") &&
         agent::receive_greeting(socket, 0);
