@@ -9,7 +9,8 @@ function(add_chaos_test name labels timeout)
 endfunction()
 
 if(P2P_SANITIZE)
-  add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 6)
+  # Under TSan, a crowd starves its source unless the job gets about a quarter of a core.
+  add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 4)
 else()
   add_chaos_test("fixed seeds" extended 2400 --seed 1 --jobs 8)
   add_chaos_test("six of the fixed seeds" "" 2400 --seed 9 --steps 900 --jobs 6)
