@@ -31,6 +31,8 @@ option(P2P_WERROR "treat warnings as errors" ${is_ci_compiler})
 
 add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wall> $<$<COMPILE_LANGUAGE:CXX>:-Wextra>
                     $<$<COMPILE_LANGUAGE:CXX>:-Wshadow> $<$<COMPILE_LANGUAGE:CXX>:-Wno-missing-field-initializers>)
+# Debug information and failed checks name sources relative to the checkout, whose own path stays out of the binary.
+add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}=.)
 # With memory to spare, g++ saves time by collecting garbage only above 2 GiB. The code is the same.
 cmake_host_system_information(RESULT memory_mib QUERY TOTAL_PHYSICAL_MEMORY)
 cmake_host_system_information(RESULT cores QUERY NUMBER_OF_LOGICAL_CORES)
