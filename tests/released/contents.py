@@ -19,6 +19,9 @@ IMAGES = "r.test/app:v1", "r.test/app:stable"
 S3_ENDPOINT, PREFIX = "http://s3.test", "s3://bucket/set/"
 # From 3e1a047 on. Two versions of a folder. The second keeps one file, changes one, drops one, and adds one.
 DATASETS = "dataset-1", "dataset-2"
+# From 7a118de on. A folder with a private file and a private folder, the flags that seed it without its log, and the modes in a copy.
+PROJECT, PROJECT_FLAGS = "project", ("--exclude", "*.log", "--chunking", "files", "--chunk-size", "64KiB")
+PROJECT_MODES = {"notes.txt": 0o644, ".env": 0o600, "keys": 0o700, "keys/host": 0o600}
 
 # The archives in hosts/ were written in this folder, which the pins in their stores name.
 HOST_ROOT = "/srv"
@@ -33,6 +36,8 @@ RESTART = "cat {0}/current/version >>{0}/restarts"
 LINK_SETTINGS = "ln -sf ../../../settings {0}/current/config/.env && " + RESTART
 MIGRATE = "cat version >>db/migrations && cp version compiled"
 SHARED = "--shared", "log", "--shared", "config/.env", "--shared", "db/"
+# Edits a published file, so a second run on its own output shows. It then fails if the deployment has a file `broken`.
+RENDER = "sed -i 's/$/ and rendered/' {0}/current/config/.env && test ! -e {0}/broken && " + RESTART
 # Stands in for ssh, and finds p2p in a folder of the PATH.
 RSH = """#!/bin/sh
 shift
@@ -84,6 +89,12 @@ def make(folder):
         for file, label in labels.items():
             (folder / name / file).parent.mkdir(parents=True, exist_ok=True)
             (folder / name / file).write_bytes(pages(label, 600_000))
+
+    (folder / PROJECT / "keys").mkdir(parents=True)
+    for file in ("notes.txt", ".env", "keys/host", "build.log"):
+        (folder / PROJECT / file).write_bytes(pages(file, 70_000))
+    for path, mode in PROJECT_MODES.items():
+        (folder / PROJECT / path).chmod(mode)
 
 
 def make_for_hosts(folder: pathlib.Path) -> None:

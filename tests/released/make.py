@@ -17,6 +17,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
 from tests.e2e.images.private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
+from tests.e2e.images.running_images_test import Nodes  # noqa: E402
 from tests.e2e.replicas.replicas_images_test import Registry  # noqa: E402
 from tests.kit.harness import BINARY, CORRUPT, flip_bytes  # noqa: E402
 from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release  # noqa: E402
@@ -30,7 +31,7 @@ from tests.kit.wire import Relay  # noqa: E402
 from tests.released import contents  # noqa: E402
 
 COMMIT = sys.argv[2]
-UNFINISHED_SHARE = 0.45  # that an unfinished fetch has received
+UNFINISHED_SHARE = 0.6  # that an unfinished fetch has received
 
 
 class Maker(Hosts):
@@ -70,7 +71,12 @@ class Maker(Hosts):
             self.keep_listing()
         if is_since(COMMIT, "3e1a047"):
             self.keep_updated_copy()
-        for path in (*self.kept.glob("*/first-path"), *self.kept.glob("update-store/contents/*/holding")):
+        if is_since(COMMIT, "7a118de"):
+            self.keep_project()
+            self.keep_seeded_project()
+            self.keep_leftover()
+            self.keep_running_image()
+        for path in (*self.kept.glob("*/first-path"), *self.kept.glob("*/contents/*/holding")):
             path.write_text(path.read_text().replace(str(self.kept), "/srv"))
         for path in files_in(self.kept):
             self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
@@ -220,7 +226,9 @@ class Maker(Hosts):
         # Without --for, since the tests must not expire.
         links["revoked-grant"], links["valid-grant"] = (host.run("grant", name).first_line() for name in (contents.RELEASES[0], contents.SMALL))
         host.run("grant", "--revoke", links["revoked-grant"])
-        host.start("drain", "--timeout", "1s").wait()  # no other host can take the replica
+        force = ("--force",) if is_since(COMMIT, "7a118de") else ()  # the pins are the only copies
+        host.start("drain", "--timeout", "1s", *force).wait()  # no other host can take the replica
+        self.assertTrue(host.run("status", "--json").json_lines()[0]["replicas"]["draining"])
         host.agent.stop()
         tracker.stop()
         shutil.copytree(self.folder / "tracker/p2p/trackers" / address.replace(":", "-"), self.kept / "tracker-state")
@@ -310,20 +318,26 @@ class Maker(Hosts):
         wait_until(lambda: [entry["state"] for entry in host.listed().values()] == ["complete"], "the layer is stored")
         host.agent.stop()
 
-    def keep_image_pins(self):
-        """A store with an image that is pinned under two tags."""
+    def fetch_image(self, name):
+        """Returns a host whose store NAME-store has one image under all its tags, and the image's digest."""
         registry, layout = Registry(), Layout()
         self.addCleanup(registry.close)
         manifest = layout.image([(self.sources / contents.SMALL).read_bytes()])
         for part in layout.parts(manifest):
             registry.put("app", part["mediaType"], layout.blobs[part["digest"]])
 
-        host = Host(self, "images")
-        host.store = self.kept / "image-store"
+        host = Host(self, name)
+        host.store = self.kept / f"{name}-store"
         host.start_agent("--images", reserved_address(), "--registry", f"r.test={registry.url}", "--hub", registry.url)
         for image in contents.IMAGES:
             registry.put("app", manifest["mediaType"], layout.blobs[manifest["digest"]], image.split(":")[1])
             host.run("images", "fetch", image)
+        return host, manifest["digest"]
+
+    def keep_image_pins(self):
+        """A store with an image that is pinned under two tags."""
+        host, _ = self.fetch_image("image")
+        for image in contents.IMAGES:
             host.run("pin", image)
         host.agent.stop()
 
@@ -361,6 +375,59 @@ class Maker(Hosts):
         seeder.stop()
         with open(self.kept / "links", "a") as file:
             print(contents.DATASETS[1], link, file=file)
+
+    def assert_has_keys(self, store, *keys):
+        entries = "".join(path.read_text() for path in store.glob("contents/*/holding"))
+        for key in keys:
+            self.assertIn(f'"{key}":', entries)
+
+    def keep_project(self):
+        """A store with a folder that has private entries and excludes."""
+        seeder, link = self.seed(self.sources / contents.PROJECT, *contents.PROJECT_FLAGS, "--no-agent")
+        host = Host(self, "project")
+        host.store = self.kept / "project-store"
+        host.start_agent().run("fetch", link, "--store-only", "--pin")
+        host.agent.stop()
+        seeder.stop()
+        with open(self.kept / "links", "a") as file:
+            print(contents.PROJECT, link, file=file)
+
+    def keep_seeded_project(self):
+        """The same folder, and the store of an agent that seeds it in place."""
+        host, path = Host(self, "seeding"), self.kept / "seeded" / contents.PROJECT
+        host.store = self.kept / "seeding-store"
+        shutil.copytree(self.sources / contents.PROJECT, path)
+        time.sleep(2.5)  # the hashes of younger files are not kept
+
+        link = host.start_agent().run("seed", path, *contents.PROJECT_FLAGS).first_line()
+        host.agent.stop()
+        self.assert_has_keys(host.store, "private", "records_excludes")
+        with open(self.kept / "links", "a") as file:
+            print("seeded", link, file=file)
+
+    def keep_leftover(self):
+        """A store with the chunks that an on-demand mount has read, and with a selection of another content."""
+        host, at = Host(self, "leftover"), self.folder / "mounted-by-agent"
+        host.store = self.kept / "leftover-store"
+        host.start_agent()
+        with self.seeded_again(contents.UNFINISHED) as link:
+            mount = host.mount(link, at, "--on-demand")
+            with open(at / contents.UNFINISHED, "rb", buffering=0) as file:
+                file.read(contents.MOUNT_READ_BYTES)
+            mount.stop()
+        with self.seeded_again(contents.DATASETS[0]) as link:
+            host.run("fetch", link, "--only", "a-kept", "--store-only")
+        host.agent.stop()
+        self.assert_has_keys(host.store, "leftover")
+
+    def keep_running_image(self):
+        """A store with an image that a pod runs, and a content that nothing keeps."""
+        host, digest = self.fetch_image("running")
+        with self.seeded_again(contents.PINNED) as link:
+            host.run("fetch", link, "--store-only")
+        self.assertEqual(Nodes.send(host, [{"name": contents.IMAGES[0], "digest": digest}])["event"], "done")
+        wait_until(lambda: sum("runs_until" in path.read_text() for path in host.store.glob("contents/*/holding")) == 3, "its blobs are marked")
+        host.agent.stop()
 
     def keep_copy_frames(self):
         """The frames that `cp` sends to a remote source. Those for a receiver have the source's real path."""

@@ -60,6 +60,11 @@ class Maker(Hosts):
             self.keep_copy()
         if is_since(COMMIT, "db85a9e"):
             self.keep_shared()
+        if is_since(COMMIT, "7a118de"):
+            self.keep_rendered()
+            self.keep_pending_rollback()
+            self.keep_selection()
+            self.keep_root_only()
 
         shutil.rmtree(self.sources)
         (KEPT / "links").write_text("".join(f"{name} {link}\n" for name, link in self.links.items()))
@@ -68,7 +73,13 @@ class Maker(Hosts):
             for local in (self.folder, ROOT, BINARY):
                 self.assertNotIn(os.fsencode(local), data, f"{path} contains a path of this machine")
         with tarfile.open(HERE / f"hosts/{COMMIT}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
-            archive.add(KEPT, ".")
+            archive.add(KEPT, ".", filter=self.with_exact_time)
+
+    @staticmethod
+    def with_exact_time(member):
+        """tarfile would round it to a float, and a hook's original is valid only with its time to the nanosecond."""
+        member.pax_headers["mtime"] = "%d.%09d" % divmod((KEPT / member.name).lstat().st_mtime_ns, 10**9)
+        return member
 
     def host(self, name):
         host = Host(self, name)
@@ -81,7 +92,11 @@ class Maker(Hosts):
         arguments = (KEPT / folder, "release", self.links[build], *flags)
         if by_script or not is_since(COMMIT, "724bd89"):
             return host.start("-c", f'cd {KEPT} && exec sh {self.script} "$@"', "sh", *arguments, binary="/bin/sh")
-        return host.start("-c", f'cd {KEPT} && exec p2p deploy "$@"', "sh", *arguments, binary="/bin/sh")
+        return self.start_deploy(host, *arguments)
+
+    @staticmethod
+    def start_deploy(host, *arguments, umask="022"):
+        return host.start("-c", f'cd {KEPT} && umask {umask} && exec p2p deploy "$@"', "sh", *arguments, binary="/bin/sh")
 
     def release(self, *arguments, **options):
         process = self.start_release(*arguments, **options)
@@ -127,6 +142,39 @@ class Maker(Hosts):
         self.assertTrue(list(KEPT.glob("sharing/releases/.*.before-started")))
         host.agent.stop()
 
+    def render(self, folder):
+        """Deploys two releases with a shared path, and a --then that edits a published file. Returns the host."""
+        host = self.host(folder)
+        for build in contents.BUILDS[:2]:
+            self.release(host, folder, build, "--shared", "log", "--then", contents.RENDER.format(folder))
+        (KEPT / folder / "current/log/app.log").write_text("served")
+        return host
+
+    def keep_rendered(self):
+        """Two releases with their path records, the originals of the edited file, and their lists of shared paths."""
+        self.render("rendered")
+        for pattern in (".records/*.paths", "releases/.*.originals", ".records/*.shared"):
+            self.assertEqual(len(list((KEPT / "rendered").glob(pattern))), 2, pattern)
+
+    def keep_pending_rollback(self):
+        """The same after a rollback whose --then has edited the file, and then failed."""
+        host, folder = self.render("reverting"), KEPT / "reverting"
+        (folder / "broken").touch()
+        rollback = self.start_deploy(host, folder, "rollback", self.links[contents.BUILDS[1]], "--then", contents.RENDER.format(folder.name))
+        self.assertNotEqual(rollback.wait(), OK)
+        (folder / "broken").unlink()
+        self.assertTrue((folder / ".then-rollback").exists())
+
+    def keep_selection(self):
+        """A release that lacks a file because of --except."""
+        self.release(self.host("selected"), "selected", contents.BUILDS[0], "--except", "server")
+
+    def keep_root_only(self):
+        """A release that only root can read, because of its umask."""
+        process = self.start_deploy(self.host("closed"), KEPT / "closed", "release", self.links[contents.BUILDS[0]], umask="027")
+        self.assertEqual(process.wait(), OK, process.error_text())
+        self.assertTrue(list(KEPT.glob("closed/releases/.*.root-only")))
+
     def keep_name(self):
         """The stores of a publisher and a follower after two releases, and the follower's folder, which has the hook of keep_linked()."""
         publisher, follower = (self.host(name).start_agent(*self.open_cluster) for name in ("publishing", "following"))
@@ -159,7 +207,7 @@ class Maker(Hosts):
         hook = f"test $(cat {KEPT}/canary/current/version) != 3 || {{ touch {started}; sleep 10; false; }}"
         canary = self.host("canary").follow(link, KEPT / "canary", "--zone", "canary", "--then", hook)
         other = self.host("fleet").follow(link, KEPT / "fleet", "--zone", "fleet")
-        stage = ("--first", "canary", "--well-for", 1)
+        stage = ("--canary", "canary", "--bake-time", 1)
         for number in (1, 2):
             for follower in (canary, other):
                 wait_release(follower, number)

@@ -14,6 +14,7 @@
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
 #include "engine/cache/catalog.h"
+#include "release/path_record.h"
 #include "storage/download/journal.h"
 #include "storage/records/hash_cache.h"
 #include "tests/support/temp_folder.h"
@@ -129,6 +130,73 @@ TEST_CASE("the unsigned proofs of 0.5.0 are read, and signed for a peer") {
 
   ChunkProofs peer(content, static_cast<ChunkIndex>(hashes.size()));
   CHECK(peer.accept(0, hashes[0], *(*proofs)->proof_of(0)));
+}
+
+TEST_CASE("a manifest of version 5 is read, and has the same encoding") {
+  const fs::path store = GENERATE(from_range(stored("7a118de"))) / "project-store";
+  CAPTURE(store);
+  const std::string encoded =
+      read_file(fs::directory_iterator(store / "contents")->path() / "manifest");
+  const auto manifest = decode_manifest(bytes_of(encoded));
+  REQUIRE(manifest.has_value());
+  CHECK(version_of(*manifest) == 5);
+  CHECK(std::ranges::equal(encode_manifest(*manifest), bytes_of(encoded)));
+
+  std::map<std::string, bool> is_private;
+  for (const Entry& entry : manifest->entries) is_private[entry.path] = entry.is_private;
+  CHECK(is_private ==
+        std::map<std::string, bool>{{".env", true}, {"keys/host", true}, {"notes.txt", false}});
+  REQUIRE(manifest->private_folders.size() == 1);
+  CHECK(parent_folders(*manifest).at(manifest->private_folders[0]) == "keys");
+  CHECK(manifest->excludes == std::vector<std::string>{"*.log"});
+}
+
+TEST_CASE("the keys that 0.9.0 added to a cache entry are read") {
+  const fs::path folder = GENERATE(from_range(stored("7a118de")));
+  CAPTURE(folder);
+  const auto seeded = records_of(folder / "seeding-store");
+  CHECK(std::get<engine::SeededPath>(seeded.at("project").kind).tree ==
+        TreeOptions{.excludes = {"*.log"},
+                    .cuts_at_files = true,
+                    .private_entries = PrivateEntries::kKeep,
+                    .records_excludes = true});
+
+  const auto parts = records_of(folder / "leftover-store");
+  CHECK(parts.at("unfinished.txt").is_leftover);
+  CHECK_FALSE(parts.at("dataset-1").is_leftover);
+
+  const auto running = records_of(folder / "running-store");
+  REQUIRE(running.size() > 1);
+  for (const auto& [name, record] : running) CHECK((record.runs_until > 0) == (name != "tree"));
+}
+
+TEST_CASE("the path record of a release of 0.9.0 names the file that its hook has edited") {
+  const release::ReleasesFolder folder(fs::path(P2P_STORED) / "hosts/7a118de/rendered");
+  const auto id = id_of<ContentId>(fs::read_symlink(folder.path() / "current").filename().string());
+  const auto manifest = decode_manifest(bytes_of(read_file(folder.manifest_of(id))));
+  REQUIRE(manifest.has_value());
+  const auto tree = release::ReleaseTree::open(folder, id, *manifest);
+  REQUIRE(tree.has_value());
+  const auto loaded = release::PathRecord::load(folder, id, *tree);
+  REQUIRE((loaded.has_value() && loaded->has_value()));
+
+  const release::PathRecord& record = **loaded;
+  CHECK(record.knows_all_hooks);
+  CHECK_FALSE(record.running);
+  std::map<std::string, release::PathRecord::Path> paths;
+  for (std::size_t i = 0; i < record.paths.size(); ++i)
+    paths[tree->paths[i].name] = record.paths[i];
+  CHECK(paths.at("server").hooks.empty());
+  CHECK(paths.at("log").last.target == "../../shared/log");
+
+  // RENDER of contents.py.
+  const Digest hook = release::hook_id(
+      "sed -i 's/$/ and rendered/' rendered/current/config/.env && test ! -e rendered/broken && "
+      "cat rendered/current/version >>rendered/restarts");
+  const release::PathRecord::Path& edited = paths.at("config/.env");
+  CHECK(edited.hooks == std::vector{hook});
+  CHECK(edited.is_published);
+  CHECK(edited.original.kind == release::PathKind::kFile);
 }
 
 TEST_CASE("the journal of an unfinished fetch is read") {

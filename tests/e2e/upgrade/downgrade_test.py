@@ -3,6 +3,7 @@
 import unittest
 
 from tests.e2e.upgrade.archives import Archive, HostArchive
+from tests.e2e.upgrade.stored_hosts_test import Since7a118de
 from tests.kit.harness import OK
 from tests.kit.hosts import Host, wait_release
 from tests.kit.released_binaries import NoBinary, released_binary
@@ -52,7 +53,7 @@ class Files1cb07e5(Downgrade, Archive):
         self.assert_same(self.sources / contents.UNFINISHED, self.got)
 
 
-@for_releases(since="95243c0")
+@for_releases(since="95243c0", before="7a118de")
 class Files95243c0(Files1cb07e5):
     def follow_and_serve(self, peer):
         """Only the follower's folder has the signed record and the data."""
@@ -75,6 +76,21 @@ class Files95243c0(Files1cb07e5):
         self.assertNotIn("corrupt", follower.error_text())
 
 
+@for_releases(since="7a118de")
+class Files7a118de(Files95243c0):
+    def assert_project_survives(self, store):
+        (self.sources / contents.PROJECT / "build.log").unlink()  # the content excludes it
+        self.assert_store_survives(store, complete=1)
+        copy = self.folder / "peer" / contents.PROJECT
+        self.assertEqual({path: (copy / path).stat().st_mode & 0o777 for path in contents.PROJECT_MODES}, contents.PROJECT_MODES)
+
+    def test_a_folder_with_private_entries_and_excludes_is_whole(self):
+        self.assert_project_survives("project-store")
+
+    def test_a_seeded_path_with_private_entries_and_excludes_is_whole(self):
+        self.assert_project_survives("seeding-store")
+
+
 class Host1cb07e5(Downgrade, HostArchive):
     commit = "1cb07e5"
 
@@ -95,7 +111,7 @@ class Host1cb07e5(Downgrade, HostArchive):
             self.assert_same(self.build(bad - 1), (self.folder / "scripted/current").resolve())
 
 
-@for_releases(since="95243c0")
+@for_releases(since="95243c0", before="7a118de")
 class Host95243c0(Host1cb07e5):
     def test_a_follower_rolls_back_past_a_release_of_this_version(self):
         def follow():
@@ -118,6 +134,24 @@ class Host95243c0(Host1cb07e5):
         self.assert_same(self.build(2) / "server", self.folder / "following/current/server")
         self.assertEqual(self.text_of("following/current/config/.env"), "production")
         self.assertNotIn("corrupt", follower.error_text())
+
+
+@for_releases(since="7a118de")
+class Host7a118de(Since7a118de, Host95243c0):
+    def test_a_hook_runs_again_on_the_originals_that_this_version_has_kept(self):
+        hook = ("--then", contents.RENDER.format("rendered"))
+        self.deploy("rendered", "rollback", self.id_of(2), *hook)
+        for number in (3, 4):
+            seeder, link = self.seed(self.build(number), "--no-agent")
+            self.deploy("rendered", "release", link, *hook)
+            seeder.stop()
+        self.downgrade()
+
+        for bad in (4, 3):
+            self.deploy("rendered", "rollback", self.id_of(bad), *hook)
+            self.assertEqual([self.text_of(f"rendered/current/{path}") for path in ("config/.env", "log/app.log")],
+                             ["published and rendered", "served"])
+        self.assertEqual(self.text_of("rendered/restarts").split(), list("1213431"))
 
 
 class Written(Downgrade, HostArchive):

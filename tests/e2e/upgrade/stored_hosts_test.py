@@ -2,9 +2,10 @@
 
 import os
 import pathlib
+import tarfile
 import unittest
 
-from tests.e2e.upgrade.archives import HostArchive
+from tests.e2e.upgrade.archives import HostArchive, files_with_key
 from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, OK
 from tests.kit.hosts import Host, wait_release
@@ -199,7 +200,7 @@ class Hoste5ca2ea(Host724bd89):
         self.assertLess(fetched, (source / "weights").stat().st_size, "the stored chunks were fetched again")
 
 
-@for_releases(since="db85a9e")
+@for_releases(since="db85a9e", before="7a118de")
 class Hostdb85a9e(Hoste5ca2ea):
     """It added --shared and --before."""
 
@@ -231,6 +232,79 @@ class Hostdb85a9e(Hoste5ca2ea):
         self.assert_kept("sharing", 4)
         self.assert_shared("1", "2", "4")
         self.assertEqual({name.lstrip(".")[:64] for name in os.listdir(self.folder / "sharing/releases")}, {self.id_of(4)})
+
+
+class Since7a118de:
+    """Prepares an archive of hosts/ that has path records."""
+
+    def setUp(self):
+        super().setUp()
+        del self.env["P2P_CHUNKING"]  # these folders are cut at file borders, the default since that release
+
+        # tarfile has rounded the times to floats, and a hook's original is valid only with its time to the nanosecond.
+        with tarfile.open(self.archives / f"{self.commit}.tar.xz") as archive:
+            for member in archive:
+                if ".originals/" in member.name:
+                    os.utime(self.folder / member.name, ns=(0, int(member.pax_headers["mtime"].replace(".", ""))))
+
+
+@for_releases(since="7a118de")
+class Host7a118de(Since7a118de, Hostdb85a9e):
+    """It added path records with the originals of a hook's edits, lists of shared paths, and the marks of rollbacks and closed releases."""
+
+    def assert_start_removes_key(self, name, *flags, complete):
+        """This release has stored no key, so the store only has to open."""
+        self.use_stored_key()
+        self.open_store(name, *self.network_flags, *flags, complete=complete)
+        self.assertEqual(files_with_key(self.folder / name, self.folder / "cluster.key"), [])
+
+    def render(self, name, *arguments):
+        """Returns the last line. No peer or agent has the stored builds."""
+        return self.deploy(name, *arguments, "--then", contents.RENDER.format(name))[-1]
+
+    def assert_rendered_once(self, name, *restarts):
+        self.assertEqual(self.text_of(f"{name}/current/config/.env"), "published and rendered")
+        self.assertEqual(self.text_of(f"{name}/current/log/app.log"), "served")
+        self.assertEqual(self.text_of(f"{name}/restarts").split(), list(restarts))
+
+    def test_a_hook_runs_again_on_the_kept_originals(self):
+        self.assert_kept("rendered", 1, 2)
+        self.assertEqual(self.render("rendered", "rollback", self.id_of(2)), f"rolled back to {self.id_of(1)}")
+        self.assert_rendered_once("rendered", "1", "2", "1")
+
+        self.assertEqual(self.render("rendered", "release", self.id_of(2)), f"released {self.id_of(2)}")
+        self.assert_rendered_once("rendered", "1", "2", "1", "2")
+
+    def test_the_edits_of_a_hook_leave_the_current_release_unchanged(self):
+        self.assertEqual(self.render("rendered", "release", self.id_of(2)), f"unchanged {self.id_of(2)}")
+        self.assert_rendered_once("rendered", "1", "2")
+
+    def test_the_next_release_keeps_the_shared_paths_without_the_flag(self):
+        self.render("rendered", "release", self.seed_build(4))
+        self.assert_kept("rendered", 1, 2, 4)
+        self.assert_rendered_once("rendered", "1", "2", "4")
+
+    def test_the_failed_hook_of_a_rollback_runs_again_once(self):
+        for outcome in ("rolled back to", "unchanged"):
+            self.assertEqual(self.render("reverting", "rollback", self.id_of(2)), f"{outcome} {self.id_of(1)}")
+        self.assert_rendered_once("reverting", "1", "2", "1")
+        self.assert_kept("reverting", 1)
+
+    def test_a_selection_lacks_its_file_until_the_whole_release_is_deployed(self):
+        link, release = self.seed_build(1), self.folder / "selected/releases" / self.id_of(1)
+        self.assertEqual(self.deploy("selected", "release", link, "--except", "server")[-1], f"unchanged {self.id_of(1)}")
+        self.assert_files(self.build(1), release, ["version", "config/.env", "log/README"])
+
+        self.deploy("selected", "release", link)
+        self.assert_same(self.build(1), release)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can give a file to another user")
+    def test_a_release_that_only_root_can_read_goes_to_the_folders_new_owner(self):
+        folder, service = self.folder / "closed", 2001
+        os.chown(folder, service, service)
+        self.deploy("closed", "release", self.id_of(1))
+        status = (folder / "current/server").stat()
+        self.assertEqual((status.st_uid, status.st_mode & 0o777), (service, 0o640))
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import subprocess
 import unittest
 
 from tests.e2e.upgrade.archives import Archive, files_with_key
-from tests.kit.harness import BINARY, OK, REFUSED
+from tests.kit.harness import BINARY, OK, REFUSED, USAGE
 from tests.kit.hosts import Host, Hosts, digest, http_get, needs_fuse, wait_release
 from tests.kit.object_stores import Hub
 from tests.kit.ports import reserved_address
@@ -291,9 +291,10 @@ class Storeddb85a9e(Stored9568d6f):
         self.assertEqual(mount.stop(), OK)
 
 
-@for_releases(since="3e1a047")
 class Stored3e1a047(Storeddb85a9e):
     """It added the updated copy that an agent serves, and hash records by place."""
+
+    commit = "3e1a047"
 
     def test_the_chunks_of_an_updated_copy_stay_and_it_is_served_after_the_next_update(self):
         """Unpacking gives the copy other inodes, so the agent must first return to its stored chunks."""
@@ -309,9 +310,59 @@ class Stored3e1a047(Storeddb85a9e):
         Host(self, "peer").run("fetch", link, "-o", self.got)
         self.assert_same(self.sources / name, self.got)
 
+
+@for_releases(since="7a118de")
+class Stored7a118de(Stored3e1a047):
+    """It added manifests of version 5, the marks of leftover parts and running images, and version 6 of the frames of `cp`."""
+
+    def assert_start_removes_key(self, name, *flags, complete):
+        """This release has stored no key, so the store only has to open."""
+        self.use_stored_key()
+        self.open_store(name, *self.network_flags, *flags, complete=complete)
+        self.assertEqual(files_with_key(self.folder / name, self.folder / "cluster.key"), [])
+
+    def assert_project_is_served(self, link):
+        """A peer's copy has the private modes, and an update spares what the excludes match."""
+        peer = Host(self, "peer")
+        peer.run("fetch", link, "-o", self.got)
+        self.assert_files(self.sources / contents.PROJECT, self.got, ["notes.txt", ".env", "keys/host"])
+        self.assertEqual({path: (self.got / path).stat().st_mode & 0o777 for path in contents.PROJECT_MODES}, contents.PROJECT_MODES)
+
+        for name in ("own.log", "stray"):
+            (self.got / name).touch()
+        peer.run("fetch", link, "-o", self.got, "--update", "--delete")
+        self.assertCountEqual(os.listdir(self.got), ["notes.txt", ".env", "keys", "own.log"])
+
+    def test_a_folder_with_private_entries_and_excludes_is_served_and_keeps_its_id(self):
+        entry = self.open_store("project-store", *self.tracker_flags, complete=1)[contents.PROJECT]
+        self.assertTrue(entry["pinned"])
+        self.assert_project_is_served(self.link_without_peers(contents.PROJECT))
+        self.assertIn(entry["id"], self.host.run("inspect", self.sources / contents.PROJECT, *contents.PROJECT_FLAGS).first_line())
+
+    def test_a_seeded_path_keeps_its_private_entries_and_excludes(self):
+        entry = self.open_store("seeding-store", *self.tracker_flags, complete=1)[contents.PROJECT]
+        self.assert_project_is_served(self.link_without_peers("seeded"))
+
+        link = self.host.run("seed", self.folder / "seeded" / contents.PROJECT, *contents.PROJECT_FLAGS).first_line()
+        self.assertEqual(link.split("#")[1], self.links["seeded"].split("#")[1])
+        self.assertEqual([each["id"] for each in self.host.run("list", "--json").json_lines()], [entry["id"]])
+
+    def test_a_selection_can_be_pinned_and_a_leftover_part_cannot(self):
+        self.open_store("leftover-store", complete=0)
+        self.assert_refused(self.host.start("pin", contents.UNFINISHED), (USAGE, "only a part"))
+        self.host.run("pin", contents.DATASETS[0])
+        self.assertEqual({name: entry["pinned"] for name, entry in self.host.listed().items()},
+                         {contents.UNFINISHED: False, contents.DATASETS[0]: True})
+
+    def test_a_running_image_outlasts_an_idle_content(self):
+        self.host.store = self.folder / "running-store"
+        self.host.start_agent("--max-idle", "1s")
+        wait_until(lambda: contents.PINNED not in self.host.listed(), "the idle content is evicted", self.host.agent)
+        self.assertEqual(len(self.host.run("list", "--json").json_lines()), 3, "the image's manifest, configuration and layer")
+
     def test_a_source_carries_out_the_job_of_cp(self):
         output = self.folder / "responses"
-        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", "5", "60"], cwd=self.sources, env=self.env,
+        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", "6", "60"], cwd=self.sources, env=self.env,
                                                           stdin=subprocess.PIPE, stdout=file, bufsize=0) as source:
             source.stdin.write((self.folder / "cp-frames").read_bytes())
             wait_until(lambda: b'"op":"seeding"' in output.read_bytes(), "the source seeds")
