@@ -11,6 +11,13 @@ install(FILES ${PROJECT_SOURCE_DIR}/CHANGELOG.md DESTINATION share/doc/p2p)
 install(PROGRAMS deploy.sh follow.sh install.sh release.sh DESTINATION share/p2p/deploy)
 install(DIRECTORY ansible helm kubernetes DESTINATION share/p2p/deploy)
 
+# The .rpm takes one script before an installation, so the check of the .deb is appended to it.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS rpm/pre debian/preinst)
+file(READ rpm/pre create_user)
+file(READ debian/preinst check_names)
+set(CPACK_P2P_RPM_PRE ${CMAKE_CURRENT_BINARY_DIR}/rpm-pre)
+file(WRITE ${CPACK_P2P_RPM_PRE} "${create_user}\n${check_names}")
+
 set(CPACK_GENERATOR DEB)
 set(CPACK_SET_DESTDIR ON) # /etc is outside the prefix
 set(CPACK_INSTALL_PREFIX /usr)

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import subprocess
 import tarfile
 import tempfile
 import unittest
@@ -114,7 +115,7 @@ class Package(EndToEnd):
         self.assertEqual((self.control / "conffiles").read_text().split(), ["/etc/p2p/agent.toml", "/etc/p2p/tracker.toml"])
 
     def test_its_scripts_make_the_user_and_enable_nothing(self):
-        for name in ("postinst", "prerm", "postrm"):
+        for name in ("preinst", "postinst", "prerm", "postrm"):
             script = self.control / name
             self.assertEqual(script.stat().st_mode & 0o777, 0o755)
             run("sh", "-n", script)
@@ -146,6 +147,22 @@ class Package(EndToEnd):
         self.assertEqual([path for path in root.rglob("*") if not path.is_dir()], [])
         self.assertFalse((root / "var/lib/p2p").exists())
 
+    @unittest.skipUnless(os.geteuid() == 0, "only root can install a package")
+    def test_dpkg_keeps_the_installed_version_while_a_file_has_a_removed_name(self):
+        root = self.folder / "host"
+        (root / "var/lib/dpkg").mkdir(parents=True)
+        unpack_deb = ("dpkg", f"--root={root}", f"--log={root}/log", "--force-script-chrootless", "--unpack", self.deb)
+        run(*unpack_deb)
+        program = (root / "usr/bin/p2p").stat().st_ino
+
+        (root / "etc/p2p/own.toml").write_text("[fetch]\npatience = 5\n")
+        done = subprocess.run(unpack_deb, capture_output=True, text=True)
+        self.assertIn("/etc/p2p/own.toml, line 2: replace the key patience by stall-timeout", done.stderr)
+        self.assertEqual((done.returncode, (root / "usr/bin/p2p").stat().st_ino), (1, program))
+
+        (root / "etc/p2p/own.toml").write_text("[fetch]\nstall-timeout = 5\n")
+        run(*unpack_deb)
+
     def test_the_libraries_within_it_are_named_with_their_licences(self):
         text = (self.root / "usr/share/doc/p2p/copyright").read_text()
         for library in ("libuv1-dev", "libsodium-dev", "libssl-dev", "libabsl-dev", "libhiredis-dev", "libevent-dev"):
@@ -156,6 +173,54 @@ class Package(EndToEnd):
         self.assertIn("libzstd-dev", packages)
         for package in packages:
             self.assertIn(f"\n======== {package.replace('libblake3', 'lib*blake3')} ========\n", text)
+
+
+class RemovedNames(EndToEnd):
+    """The script that both packages run before an upgrade, on a root of the test's own."""
+
+    UNITS = "etc/systemd/system"
+
+    def check(self, files, *arguments):
+        """Returns the exit code, and the advice for each place."""
+        root = pathlib.Path(tempfile.mkdtemp(dir=self.folder))
+        for name, text in files.items():
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text(text)
+        done = subprocess.run(["sh", DEPLOY / "debian/preinst", *(arguments or ("upgrade", "0.9.0"))], env={**self.env, "DPKG_ROOT": str(root)},
+                              capture_output=True, text=True)
+        self.assertNotIn("SECRET", done.stdout + done.stderr)
+        return done.returncode, dict(re.findall(r"(?m)^p2p: /(\S+, line \d+): replace .* by (\S+)$", done.stderr))
+
+    def test_each_place_is_named_with_the_new_name(self):
+        files = {f"{self.UNITS}/model-files.service": "[Service]\nExecStart=/usr/bin/p2p mount - /srv/model --patience 5m\n",
+                 f"{self.UNITS}/p2p-agent.service.d/own.conf": "[Service]\nEnvironmentFile=-/etc/default/own\nEnvironment=P2P_AGENT_LANES=2\n",
+                 f"{self.UNITS}/sync.service": "ExecStart=p2p fetch p2p://id#SECRET --config /opt/own.toml \\\n  --patience=30\n",
+                 "etc/p2p/follow/app": "exec p2p follow - --into '/srv/app' '--patience' '1m' <<'LINK'\np2p://app@id#SECRET\nLINK\n",
+                 "etc/default/own": "P2P_PATIENCE=5m\nP2P_WELL_FOR=1m\n",
+                 "etc/p2p/agent.toml": "[agent]\n  Lanes = 2\n",
+                 "opt/own.toml": 'fetch.patience = "1m"\n[publish]\nwell_for = "1m"\nfirst = "5%"\n'}
+        self.assertEqual(self.check(files), (1, {
+            f"{self.UNITS}/model-files.service, line 2": "--stall-timeout", f"{self.UNITS}/p2p-agent.service.d/own.conf, line 3": "THREADS",
+            f"{self.UNITS}/sync.service, line 2": "--stall-timeout", "etc/p2p/follow/app, line 1": "--stall-timeout",
+            "etc/default/own, line 1": "STALL_TIMEOUT", "etc/default/own, line 2": "BAKE_TIME", "etc/p2p/agent.toml, line 2": "threads",
+            "opt/own.toml, line 1": "stall-timeout", "opt/own.toml, line 3": "bake-time", "opt/own.toml, line 4": "canary"}))
+
+    def test_comments_and_other_programs_do_not_stop_an_upgrade(self):
+        files = {f"{self.UNITS}/train.service": "ExecStart=/opt/train --patience 5\n",
+                 f"{self.UNITS}/own.service": "# --patience 5m\nEnvironmentFile=-/missing\nExecStart=p2p fetch --stall-timeout 5m\n",
+                 f"{self.UNITS}/own.service.bak": "ExecStart=p2p fetch --patience 5m\n",
+                 "etc/p2p/follow/app": "exec p2p follow - '--then' 'git diff --patience HEAD'\n",
+                 "etc/p2p/agent.toml": '[agent]\n#lanes = 2\nzone = "first"\n'}
+        self.assertEqual(self.check(files), (0, {}))
+        self.assertEqual(self.check({}), (0, {}))
+
+    def test_only_an_upgrade_is_checked(self):
+        for argument, code in (("install", 0), ("abort-upgrade", 0), ("1", 0), ("2", 1)):
+            self.assertEqual(self.check({"etc/p2p/agent.toml": "lanes = 2\n"}, argument)[0], code, argument)
+
+    def test_no_shipped_file_has_a_removed_name(self):
+        files = {f"etc/p2p/follow/{number}": path.read_text() for number, path in enumerate((*DEPLOYED, *DEPLOY.glob("systemd/*")))}
+        self.assertEqual(self.check(files | {f"etc/p2p/{path.name}": path.read_text() for path in DEPLOY.glob("etc/*")}), (0, {}))
 
 
 class Tarball(EndToEnd):
@@ -236,6 +301,12 @@ class Rpm(EndToEnd):
         self.assertEqual(self.on_host("p2p", "--version"), run(BINARY, "--version"))
         self.assertEqual(self.query("--qf", "[%{FILEFLAGS:fflags} %{FILENAMES}\n]")[1:3],
                          ["cn /etc/p2p/agent.toml", "cn /etc/p2p/tracker.toml"])  # %config(noreplace)
+
+        (etc / "agent.toml").write_text("[agent]\nlanes = 2\n")
+        with self.assertRaisesRegex(AssertionError, "/etc/p2p/agent.toml, line 2: replace the key lanes by threads"):
+            systemctl_calls_of_rpm("-U", "/mnt/2.rpm")
+        self.assertEqual(((files / "calls").read_text(), self.on_host("rpm", "-q", "--qf", "%{RELEASE}", "p2p")), ("", "1"))
+
         (etc / "agent.toml").write_text("# edited\n")
         self.assertEqual(systemctl_calls_of_rpm("-U", "/mnt/2.rpm"), ["daemon-reload", f"try-restart {self.UNITS}"])
         self.assertEqual((etc / "agent.toml").read_text(), "# edited\n")

@@ -1,6 +1,7 @@
 """A package from a later commit sorts higher, however its source was obtained."""
 
 import os
+import re
 import shutil
 import subprocess
 import unittest
@@ -48,6 +49,11 @@ class Version(EndToEnd):
 
     def test_the_program_prints_its_version(self):
         self.assertRegex(self.call(BINARY, "--version"), r"^p2p (?!0\.1\.0)\d+\.\d+\.\d+( \([0-9a-f]{7}(-dirty)?\))?$")
+
+    def test_the_changelog_ascends_to_the_programs_version(self):
+        versions = re.findall(r"(?m)^p2p \((.+)\)", (ROOT / "tools/deploy/debian/changelog").read_text())
+        self.assertEqual(versions[0], self.call(BINARY, "--version").split()[1])
+        self.assert_ascending(f"{versions[1]}+{NOW}", f"{versions[0]}+{NOW - 1}")
 
     def test_commits_ascend_within_one_second_and_with_a_wrong_clock(self):
         self.assert_ascending("0.1.0", *map(self.commit, [NOW] * 12 + [NOW - 500, NOW + 1]))
