@@ -105,7 +105,7 @@ all_hosts() {
 link_of() {
   local link
   : >"$WORK/link"
-  P2P_SEED_PRIVATE=$2 p2p seed "$1" </dev/null >"$WORK/link" 2>"$WORK/seed.log" &
+  p2p seed --private "$2" "$1" </dev/null >"$WORK/link" 2>"$WORK/seed.log" &
   echo $! >"$WORK/seed.pid"
   # The first line comes when all of it is hashed.
   while kill -0 "$(<"$WORK/seed.pid")" 2>/dev/null && [[ ! -s $WORK/link ]]; do sleep 0.1; done
@@ -116,14 +116,11 @@ link_of() {
   echo "$link"
 }
 
-# ids_of PATH: the ids that its release may have, separated by commas. 0.8.0 has cut at fixed offsets.
+# ids_of PATH: the ids that its release may have, separated by commas: with its private files kept, and opened.
 ids_of() {
-  local how
   {
-    P2P_INSPECT_PRIVATE=keep p2p inspect --json --chunking files "$1" || return 1
-    for how in files,open fixed,open fixed,keep; do # not every folder allows these
-      P2P_INSPECT_PRIVATE=${how#*,} p2p inspect --json --chunking "${how%,*}" "$1" 2>/dev/null || true
-    done
+    p2p inspect --json --private keep "$1" || return 1
+    p2p inspect --json --private open "$1" 2>/dev/null || true # an archive cannot be opened
   } | grep -oE '"content":"[0-9a-f]{64}"' | cut -d '"' -f 4 | paste -sd ,
 }
 
@@ -155,6 +152,17 @@ add_package() {
   cp "$1" "$WORK/bundle/p2p.$format"
 }
 
+# add_configuration SERVICE FILE: a removed name would keep the service from starting after the upgrade.
+add_configuration() {
+  local pair
+  for pair in lanes:threads patience:stall-timeout; do
+    if grep -qiE "^[[:space:]]*([a-z]+\.)?\"?${pair%:*}\"?[[:space:]]*=" "$2"; then
+      die "'$2' has the key ${pair%:*}, which p2p no longer accepts; rename it to ${pair#*:}"
+    fi
+  done
+  cp "$2" "$WORK/bundle/$1.toml"
+}
+
 install() {
   bundle install.sh
   while (($#)); do
@@ -163,8 +171,7 @@ install() {
     case $1 in
       --package) add_package "$2" ;;
       --key) cp "$2" "$WORK/bundle/cluster.key" ;;
-      --agent) cp "$2" "$WORK/bundle/agent.toml" ;;
-      --tracker) cp "$2" "$WORK/bundle/tracker.toml" ;;
+      --agent | --tracker) add_configuration "${1#--}" "$2" ;;
       --images) printf '%s\n' "$2" >"$WORK/bundle/images" ;;
       *) usage "install: unknown flag '$1'" ;;
     esac

@@ -41,7 +41,7 @@ esac
 
 p2p=$(command -v p2p) || die 1 "p2p is not installed"
 case $("$p2p" --version) in
-  'p2p 0.'[1-7].*) die 1 "$p2p is a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its scripts, and only then to a later version" ;;
+  'p2p 0.'[1-8].*) die 1 "$p2p is a version of p2p before 0.9.0; upgrade all hosts to 0.9.0 first, with its scripts, and only then to a later version" ;;
 esac
 
 # Rejects a truncated link before it replaces a good one. No tracker has to respond.
@@ -54,6 +54,8 @@ has_key=
 for word; do
   shift
   [ "$word" != -- ] || continue
+  # A host with 0.9.0 would accept it, and the follower would not start after the upgrade.
+  [ "${word%%=*}" != --patience ] || die 2 "p2p no longer accepts --patience; write --stall-timeout"
   [ "$word" != --cluster-key ] || has_key=yes
   words="$words$(quoted "$word")"
   set -- "$@" "$word"

@@ -88,9 +88,9 @@ set_up_images() {
   grep -q 'nothing to change' images.log || changed=yes
 }
 
-# A host that skipped 0.8.0 would be cut off from the hosts that are not upgraded yet.
+# A host that skipped 0.9.0 would be cut off from the hosts that are not upgraded yet.
 case $(p2p --version 2>/dev/null) in
-  'p2p 0.'[1-7].*) die "$(command -v p2p) is a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its scripts, and only then to a later version" ;;
+  'p2p 0.'[1-8].*) die "$(command -v p2p) is a version of p2p before 0.9.0; upgrade all hosts to 0.9.0 first, with its scripts, and only then to a later version" ;;
 esac
 [ "$(id -u)" = 0 ] || die "run this script as root"
 if [ -e p2p.deb ] && command -v apt-get >/dev/null; then

@@ -55,7 +55,7 @@ expand_bad_id() {
 }
 
 [ $# -ge 2 ] || usage "a folder and an action are required"
-folder=$1 action=$2 link='' keep=3 command='' before=''
+folder=$1 action=$2 link='' keep=3 private='' command='' before=''
 shift 2
 case $folder in
   /*) ;;
@@ -77,8 +77,8 @@ while [ "$unread" -gt 0 ] && [ "$1" != -- ]; do
     --keep) keep=${2:-} ;;
     --then) command=${2:-} ;;
     --before) before=${2:-} ;;
-    # A variable, since 0.8.0 has no such flag. Only a seeder can open private files, so a link that has some is refused.
-    --private) if [ "${2:-}" = keep ]; then export P2P_DEPLOY_PRIVATE=keep; else export P2P_DEPLOY_PRIVATE=refuse; fi ;;
+    # Only a seeder can open private files, so a link that has some is refused.
+    --private) if [ "${2:-}" = keep ]; then private=keep; else private=refuse; fi ;;
     --shared | --unshare) [ "$action" = serve ] || set -- "$@" "$1=${2:-}" ;;
     --overwrite)
       [ "$action" = serve ] || set -- "$@" "$1"
@@ -98,16 +98,18 @@ for flag; do # as a flag of fetch, --json adds the totals, and leaves the last l
   case $flag in
     --json) export P2P_FETCH_JSON=true ;;
     --json=*) export P2P_FETCH_JSON="${flag#*=}" ;;
+    --private | --private=*) private='' && set -- "$@" "$flag" ;; # p2p takes it only once
     *) set -- "$@" "$flag" ;;
   esac
 done
+[ "$action" = release ] || private='' # p2p would warn that it has no effect
 case $keep in
   '' | *[!0-9]* | 0*) usage "--keep takes a positive number" ;;
 esac
 
 p2p=$(command -v p2p) || die 1 "p2p is not installed"
 case $("$p2p" --version) in
-  'p2p 0.'[1-7].*) die 1 "$p2p is a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, with its scripts, and only then to a later version" ;;
+  'p2p 0.'[1-8].*) die 1 "$p2p is a version of p2p before 0.9.0; upgrade all hosts to 0.9.0 first, with its scripts, and only then to a later version" ;;
 esac
 if [ "$action" = rollback ] && is_unknown_id; then echo "unknown $link"; fi
 if [ "$action" = rollback ] && { is_short_id "$link" || is_id_list "$link"; }; then expand_bad_id; fi
@@ -122,7 +124,10 @@ case $action in
     set -- "$p2p" --quiet seed "$path" --link - "$@"
     if setpriv --help 2>/dev/null | grep -q pdeathsig; then set -- setpriv --pdeathsig TERM "$@"; fi
     ;;
-  *) set -- "$p2p" deploy "$folder" "$action" - --keep "$keep" ${before:+"--before=$before"} ${command:+"--then=$command"} "$@" ;;
+  *)
+    set -- "$p2p" deploy "$folder" "$action" - --keep "$keep" ${private:+"--private=$private"} \
+      ${before:+"--before=$before"} ${command:+"--then=$command"} "$@"
+    ;;
 esac
 exec "$@" <<END
 $link

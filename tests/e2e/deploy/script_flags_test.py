@@ -15,7 +15,7 @@ SHARED = ["log/", "it's a *"]
 FLAGS = ["--shared", SHARED[0], "--shared", SHARED[1], "--before", BEFORE]
 JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
 NAME = "p2p://app@key"
-UPGRADE_STEP = "a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first"
+UPGRADE_STEP = "a version of p2p before 0.9.0; upgrade all hosts to 0.9.0 first"
 HOST_FAILED = 2  # exit code of ansible-playbook
 HOOK_TEXT = "{{ 6 * 7 }} {% if %} $(echo shell) & %s User#find_by_email_address"
 
@@ -36,7 +36,7 @@ class MockPrograms(Releases):
         path.write_text(f"#!/bin/sh\n{text}\n")
         path.chmod(0o755)
 
-    def mock_p2p(self, place, version="0.8.0"):
+    def mock_p2p(self, place, version="0.9.0"):
         """It records the arguments of all calls but --version."""
         self.program(f"{place}/p2p", f'if [ "$1" = --version ]; then echo "p2p {version}"; exit; fi\n'
                                      f'printf "%s\\0" "$@" >>{self.folder}/{place}/arguments; read -r link; echo released')
@@ -119,12 +119,14 @@ class Scripts(MockPrograms):
             self.assertIn("--private keep", self.deploy("release", link, *flags, code=FAILED))
         self.assertEqual(len(self.there()), 1)
 
-        for release in (link, folder):
-            self.deploy("release", release, "--private", "keep")
+        for release, *separator in ((link, "--"), (link,), (folder,)):
+            self.deploy("release", release, *separator, "--private", "keep")
             self.assertEqual([(self.app / "current" / name).stat().st_mode & 0o777 for name in ("", "number")], [0o755, 0o600])
         self.assertIn("rolled back", self.deploy("rollback", folder))
+        self.deploy("release", self.version(1)[1])
         self.deploy("release", folder, "--private", "open")
         self.assertEqual((self.app / "current/number").stat().st_mode & 0o777, 0o644)
+        self.assertIn("rolled back", self.deploy("rollback", folder))
 
     def test_an_empty_build_is_refused(self):
         (build := self.folder / "build").mkdir()
@@ -136,10 +138,13 @@ class Scripts(MockPrograms):
         (build / ".hidden").touch()
         self.deploy("release", build)
 
-    def test_a_rollback_by_path_finds_a_release_with_fixed_chunks(self):
+    def test_a_rollback_by_path_finds_a_release_with_fixed_chunks_only_by_the_variable(self):
         self.deploy("release", self.version(0)[1])
         folder = self.version(1)[0]
         self.deploy("release", self.seed(folder, "--chunking", "fixed")[1])
+        self.assertIn("take the id from", self.deploy("rollback", folder, code=USAGE))
+
+        self.env["P2P_CHUNKING"] = "fixed"
         for outcome in ("rolled back", "unchanged"):
             self.assertIn(outcome, self.deploy("rollback", folder))
             self.assertEqual(self.current(), "0")
@@ -187,8 +192,8 @@ class Scripts(MockPrograms):
         subprocess.run(["sh", self.folder / "etc/p2p/follow/app"], env=self.env, check=True, capture_output=True)
         self.assertEqual(self.arguments("programs")[-len(FLAGS):], FLAGS)
 
-    def test_a_host_before_0_8_0_is_refused_before_anything_changes(self):
-        for version in ("0.1.0", "0.7.0 (db85a9e)"):
+    def test_a_host_before_0_9_0_is_refused_before_anything_changes(self):
+        for version in ("0.1.0", "0.8.0 (3e1a047)"):
             self.mock_p2p("remote", version)
             for arguments in (("release", NAME), ("rollback", NAME), ("status",), ("follow", NAME)):
                 with self.subTest(version=version, action=arguments[0]):
@@ -196,13 +201,33 @@ class Scripts(MockPrograms):
         self.assertFalse((self.folder / "remote/arguments").exists())
         self.assertFalse((self.folder / "etc").exists())
 
-    def test_a_package_replaces_only_0_8_0_or_later(self):
+    def test_later_versions_are_accepted(self):
+        for version in ("0.10.0", "0.11.0 (0123abc)", "1.0.0"):
+            self.mock_p2p("remote", version)
+            for arguments in (("release", NAME), ("follow", NAME)):
+                with self.subTest(version=version, action=arguments[0]):
+                    self.deploy(*arguments)
+
+    def test_no_removed_name_is_written_to_a_host(self):
+        """The mock accepts them, as 0.9.0 does."""
+        self.mock_p2p("remote")
+        for flags in (("--patience", "5m"), ("--patience=5m",)):
+            self.assertIn("write --stall-timeout", self.deploy("follow", NAME, "--", *flags, code=FAILED))
+        self.assertFalse((self.folder / "etc").exists())
+
+        self.program("programs/ssh-here", f"touch {self.folder}/contacted")
+        (self.folder / "agent.toml").write_text("[agent]\nLanes = 2\n")
+        done = self.script("deploy.sh", "hosts", "install", "--agent", "agent.toml")
+        self.assertEqual((done.returncode, (self.folder / "contacted").exists()), (USAGE, False))
+        self.assertIn("rename it to threads", done.stderr)
+
+    def test_a_package_replaces_only_0_9_0_or_later(self):
         installed = self.folder / "installed"
         (self.folder / "p2p.deb").write_text("!<arch>\n")
         for name, text in (("id", "echo 0"), ("dpkg-deb", "echo 1"), ("dpkg-query", "exit 1"), ("apt-get", f"touch {installed}")):
             self.program(f"remote/{name}", text)
 
-        for version, is_accepted in (("0.7.0", False), ("0.8.0", True), ("0.10.0", True)):
+        for version, is_accepted in (("0.8.0", False), ("0.9.0", True), ("0.10.0", True)):
             with self.subTest(version):
                 installed.unlink(missing_ok=True)
                 self.mock_p2p("remote", version)
@@ -250,8 +275,8 @@ class Installation(Playbooks):
         self.assertEqual(self.current(), "0")
         self.assertNotIn("changed: ", self.play("release.yml", "rollback.yml", p2p_link=old, p2p_bad=new))
 
-    def test_a_host_before_0_8_0_is_refused_before_anything_changes(self):
-        self.mock_p2p("programs", "0.7.0 (db85a9e)")
+    def test_a_host_before_0_9_0_is_refused_before_anything_changes(self):
+        self.mock_p2p("programs", "0.8.0 (3e1a047)")
         for playbook in ("release.yml", "rollback.yml", "follow.yml", "cluster.yml", "model.yml"):
             with self.subTest(playbook):
                 # In a dry run, a playbook that lacked the check could not change this machine.
@@ -259,11 +284,19 @@ class Installation(Playbooks):
                 self.assertIn(UPGRADE_STEP, said)
                 self.assertNotIn("changed: ", said)
 
-    def test_the_version_check_passes_a_host_without_p2p(self):
+    def test_the_version_check_passes_later_versions_and_a_host_without_p2p(self):
+        hosts = {version: {"is_installed": True} for version in ("0.9.0", "0.10.0")}
+        for version in hosts:
+            self.mock_p2p(version, version)
         (self.playbooks / "check.yml").write_text(json.dumps([{
-            "hosts": "p2p_hosts", "gather_facts": False, "environment": {"PATH": str(self.folder / "empty")},
-            "tasks": [{"import_tasks": "roles/p2p/tasks/version.yml"}, {"assert": {"that": "p2p_version.rc != 0"}}]}]))
-        self.play("check.yml")
+            "hosts": "p2p_hosts", "gather_facts": False, "environment": {"PATH": f"{self.folder}/{{{{ inventory_hostname }}}}"},
+            "tasks": [{"import_tasks": "roles/p2p/tasks/version.yml"}, {"assert": {"that": "(p2p_version.rc == 0) == is_installed"}}]}]))
+        self.play("check.yml", hosts={**hosts, "bare": {"is_installed": False}})
+
+    def test_a_removed_flag_is_refused_before_anything_changes(self):
+        said = self.play("cluster.yml", "--check", code=HOST_FAILED, p2p_agent_flags={"lanes": 2})
+        self.assertIn("p2p_agent_flags has lanes, which p2p no longer accepts; rename it to threads", said)
+        self.assertNotIn("changed: ", said)
 
     def test_the_script_of_an_earlier_version_is_replaced(self):
         self.program(self.installed.name, "read -r link; echo unchanged")

@@ -3,6 +3,11 @@
 - name: Check the installed version
   ansible.builtin.import_tasks: version.yml
 
+- name: Refuse a removed flag, with which the agent would not start
+  ansible.builtin.fail:
+    msg: p2p_agent_flags has lanes, which p2p no longer accepts; rename it to threads
+  when: p2p_service == "agent" and "lanes" in p2p_agent | map("lower")
+
 - name: Copy the package
   ansible.builtin.copy:
     src: "{{ p2p_package }}"

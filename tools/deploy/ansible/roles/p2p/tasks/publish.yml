@@ -26,9 +26,7 @@
 
 - name: Seed p2p_path
   ansible.builtin.command:
-    argv: "{{ ['p2p', 'seed', p2p_path] + p2p_agent_flag.stdout_lines | default([]) }}"
-  environment:
-    P2P_SEED_PRIVATE: "{{ p2p_private }}"
+    argv: "{{ ['p2p', 'seed', '--private', p2p_private, p2p_path] + p2p_agent_flag.stdout_lines | default([]) }}"
   register: p2p_published
   changed_when: false
   failed_when: false
