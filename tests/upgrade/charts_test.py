@@ -40,7 +40,7 @@ class Charts(unittest.TestCase):
         self.plane.output_of(Command(CONTROL, ("helm", command, "p2p", "--namespace=p2p", *words)))
 
     def upgrade(self, *flags):
-        self.helm("upgrade", ROOT / CHART, "--reuse-values", "--set=image=registry.example/p2p:new", *flags)
+        self.helm("upgrade", ROOT / CHART, "--reset-then-reuse-values", "--set=image=registry.example/p2p:new", *flags)
 
     @contextlib.contextmanager
     def installed(self, commit, agent, namespaces=("default",)):
@@ -87,6 +87,13 @@ class Charts(unittest.TestCase):
                     self.assertEqual(self.volumes(), before)
                     self.helm("rollback", revision)
                     self.assertEqual(self.volumes(), before)
+
+    def test_reuse_values_works_unless_it_keeps_the_defaults_of_a_chart_before_0_9_0(self):
+        upgrade = ("upgrade", ROOT / CHART, "--reuse-values", "--set=image=registry.example/p2p:new")
+        with self.installed(LAST_RELEASE, {}):
+            self.helm(*upgrade)
+        with self.installed(VERSION_0_3, {}), self.assertRaisesRegex(Failed, "upgrade with --reset-then-reuse-values"):
+            self.helm(*upgrade)
 
     def test_a_kept_volume_is_replaced_once_the_placement_changes(self):
         with self.installed(VERSION_0_3, PLACEMENTS[1]):

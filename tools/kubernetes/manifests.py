@@ -11,7 +11,7 @@ from typing import NamedTuple
 DEPLOY = pathlib.Path(__file__).resolve().parents[1] / "deploy"
 CHART = DEPLOY / "helm/p2p"
 # One tracker, and a key that the operator makes, as in earlier releases.
-VALUES = ("image=registry.example/p2p:0.9.0", "tracker.count=1", "clusterKey.existingSecret=p2p-cluster")
+VALUES = ("image=registry.example/p2p:0.10.0", "tracker.count=1", "clusterKey.existingSecret=p2p-cluster")
 NO_PRIORITY = ("priorityClass.create=false", "priorityClass.name=")  # the class is in agent.yaml, which may be applied later
 
 

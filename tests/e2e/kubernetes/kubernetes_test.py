@@ -650,8 +650,8 @@ class Chart(Rendering):
                   if "persistentvolumeclaims" in rule["resources"] for verb in rule["verbs"]}
         self.assertEqual(rights, {("everywhere", "create"), ("everywhere", "get", "a"), ("x", "patch", "a"), ("7", "patch", "a")})
 
-    def test_the_taint_has_ten_minutes_also_after_reuse_values(self):
-        for flags, seconds in (([], 600), (["--set=startupTaintTimeoutSeconds=null"], 600), (["--set=startupTaintTimeoutSeconds=0"], 0)):
+    def test_the_taint_has_ten_minutes_by_default(self):
+        for flags, seconds in (([], 600), (["--set=startupTaintTimeoutSeconds=0"], 0)):
             self.assertEqual(json.loads(value_of("controller", pod_named(self.render({}, *flags), "p2p-controller")))["taint_timeout"], seconds)
 
     def test_private_images_are_served_only_for_the_listed_registries_and_with_a_key(self):
@@ -727,19 +727,23 @@ class Chart(Rendering):
                 self.assertEqual("helm.sh/resource-policy" in claim["metadata"].get("annotations", {}), keep)
                 self.assertNotIn("storageClassName", claim["spec"])
 
-    def test_values_that_version_0_2_lacks_have_their_defaults_after_reuse_values(self):
-        for tracker in ({}, {"persistence": {"enabled": True}}):
-            values = {"clusterKey": {"existingSecret": "mine"}, "tracker": tracker}
-            missing = "tracker.persistence.size" if tracker else "tracker.persistence"
-            self.assertEqual(self.render(values, f"--set=agent.drain=null,{missing}=null"), self.render(values))
+    def test_values_that_an_earlier_chart_lacks_are_refused_by_name(self):
+        """`helm upgrade --reuse-values` leaves them out, and so does null."""
+        for missing in ("agent.drain", "agent.nodeResources", "containerd.resources", "controller", "grants.legacy", "helperResources",
+                        "startupTaintTimeoutSeconds", "store.criticalFree", "store.keepRunningImages", "store.minSize", "tracker.persistence"):
+            with self.subTest(missing):
+                self.assertRegex(self.helm({}, f"--set={missing}=null").stderr, rf"{missing}\S* is missing.*--reset-then-reuse-values")
 
-    def test_values_that_version_0_8_lacks_have_their_defaults_after_reuse_values(self):
-        values = {"clusterKey": {"existingSecret": "mine"}, "uninstallHooks": True, "models": EVERYTHING["models"]}
-        missing = ["commonLabels", "extraRegistries", "controller", "helperResources", "store.minSize", "store.criticalFree",
-                   "store.keepRunningImages", "agent.nodeResources", "containerd.resources",
-                   *(f"{workload}.{key}" for workload in ("agent", "containerd", "tracker")
-                     for key in ("podLabels", "affinity", "updateStrategy", "extraVolumes", "extraVolumeMounts"))]
-        self.assertEqual(self.render(values, "--is-upgrade", *(f"--set={key}=null" for key in missing)), self.render(values, "--is-upgrade"))
+    def test_a_removed_flag_or_variable_is_refused_with_its_new_name(self):
+        def model(*flags):
+            return {"models": [{"name": "m", "source": "hf://a/b", "extraArgs": flags}]}
+
+        for values, expected in (({"agent": {"extraEnv": [{"name": "P2P_LANES", "value": "2"}]}}, "rename it to P2P_THREADS"),
+                                 ({"agent": {"extraEnv": [{"name": "P2P_FETCH_PATIENCE", "value": "2"}]}}, "P2P_FETCH_STALL_TIMEOUT"),
+                                 (model("--patience", "5m"), "--stall-timeout"), (model("--patience=5m"), "models[0].extraArgs")):
+            with self.subTest(**values):
+                self.assertIn(expected, self.helm(values).stderr)
+        self.render(model("--stall-timeout", "5m"))
 
     def test_the_exempt_share_and_the_critical_reserve_reach_the_agent(self):
         for store, expected in (({}, ["10%", "12%"]), ({"minSize": 0, "criticalFree": 0}, ["0", "0"]),
@@ -817,13 +821,13 @@ class Chart(Rendering):
             self.assertEqual(["".join(each["key"] for each in term["matchExpressions"][2:]) for term in volume["node_terms"]],
                              ["ax", "ay", "bx", "by"])
 
-    def test_images_from_0_8_0_on_are_accepted(self):
-        for name in ("a.example/p2p:0.8.0", "a.example/p2p:0.10.0"):
+    def test_images_from_0_9_0_on_are_accepted(self):
+        for name in ("a.example/p2p:0.9.0", "a.example/p2p:0.10.0", "a.example/p2p:v0.11.0"):
             self.assertIn(f'image: "{name}"', self.helm({"image": name}).stdout)
 
     def test_bad_values_are_refused_by_name(self):
-        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.1.0"}, "p2p before 0.8.0"),
-                                 ({"image": f"a.example/p2p:v0.7.0@sha256:{'0' * 64}"}, "p2p before 0.8.0"),
+        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.1.0"}, "p2p before 0.9.0"),
+                                 ({"image": f"a.example/p2p:v0.8.0@sha256:{'0' * 64}"}, "p2p before 0.9.0"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
                                  ({"servePrivate": ["a.example"]}, "add it to extraRegistries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),

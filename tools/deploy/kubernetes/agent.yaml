@@ -81,7 +81,7 @@ spec:
       terminationGracePeriodSeconds: 285
       initContainers:
         - name: owner
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           command: [sh, -c, "chown 10001:10001 /var/lib/p2p /run/p2p && chmod 750 /var/lib/p2p"]
           resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
@@ -94,7 +94,7 @@ spec:
             - {name: state, mountPath: /var/lib/p2p}
             - {name: socket, mountPath: /run/p2p}
         - name: prepare
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: [kubernetes, prepare, "{\"bundle\":\"/config/ca.crt\",\"certificates\":[\"/etc/ssl/certs/ca-certificates.crt\",\"/certificates/ca.crt\",\"/host/etc/ssl/certs/ca-certificates.crt\",\"/host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem\"],\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:
@@ -113,7 +113,7 @@ spec:
             - {name: etc, mountPath: /host/etc, readOnly: true}
       containers:
         - name: agent
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: [
             agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock,
@@ -169,7 +169,7 @@ spec:
             - {name: config, mountPath: /config, readOnly: true}
             - {name: credentials, mountPath: /credentials, readOnly: true}
         - name: node
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: [--log-format, json, kubernetes, node, "{\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"drain_timeout\":240,\"follows_zone\":true,\"models\":\"/models/names\",\"pod_credentials\":\"/credentials\",\"proc\":\"/host/proc\",\"report\":\"/state/status\",\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:

@@ -32,7 +32,7 @@ spec:
       serviceAccountName: default # if this were left out, the API server would keep an earlier name
       containers:
         - name: setup
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: [kubernetes, containerd, "{\"expected\":\"/run/containerd/containerd.sock\",\"report\":\"/state/status\",\"restarts\":true,\"root\":\"/host\",\"socket\":\"/run/p2p/agent.sock\",\"started\":\"/state/started\"}", "--", "--root", "/host", "--containerd",
             --mirror, "127.0.0.1:7949", --registry, "docker.io,quay.io,ghcr.io,gcr.io,registry.k8s.io,public.ecr.aws,mcr.microsoft.com,registry.gitlab.com,nvcr.io,registry.access.redhat.com,lscr.io,cgr.dev,registry.example"]

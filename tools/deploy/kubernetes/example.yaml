@@ -15,7 +15,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   initContainers:
     - name: fetch
-      image: registry.example/p2p:0.9.0
+      image: registry.example/p2p:0.10.0
       # After a reboot this container runs again. With --update it then only verifies the files.
       args: [fetch, --output, /data/model, --update, --delete, --agent, "tcp://[$(HOST_IP)]:7950", --stall-timeout, 5m]
       env:

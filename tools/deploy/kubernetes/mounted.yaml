@@ -11,7 +11,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: model
-      image: registry.example/p2p:0.9.0
+      image: registry.example/p2p:0.10.0
       restartPolicy: Always # it runs for as long as the server
       # No shell: p2p has to get SIGTERM and unmount, or the pod cannot be deleted.
       args: [mount, "@/etc/model/link", /mounted/model, --allow-others, --agent, "tcp://[$(HOST_IP)]:7950", --stall-timeout, 5m]

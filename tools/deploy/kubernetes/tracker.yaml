@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tracker
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: [
             tracker, --listen, ":7000", --metrics, ":9090", --http, "127.0.0.1:9091",

@@ -19,7 +19,7 @@ from tools.lab.cluster.kube_control import CONTROL, LINK_RATE, TIMEOUT_S, extrac
 from tools.lab.cluster.testbed import Command, Failed
 
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
-IMAGE = "registry.example/p2p:0.9.0"
+IMAGE = "registry.example/p2p:0.10.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
 LAST_IMAGE = f"p2p:{VERSIONS[LAST_RELEASE]}"
 DATA_BYTES = 16 << 20  # of each test image and model
@@ -46,7 +46,7 @@ class KubernetesLab:
 
     def boot(self) -> str:
         self.cluster.start_registries()
-        self.push(self.image, "p2p:0.9.0")
+        self.push(self.image, "p2p:0.10.0")
         for name in ("pause:1", "app:1", "model-server:1"):
             self.push(self.idle_image(), name)
         self.cluster.start_kubernetes()
@@ -590,7 +590,7 @@ def plain(lab: KubernetesLab) -> str:
     has_released = all(earlier) and not cluster.ipv6
     paths = [MANIFESTS / f"{name}.yaml" for name in ("tracker", "agent", "containerd")]
     for texts in ([earlier] if has_released else []) + [[path.read_text() for path in paths]]:
-        lab.apply("---\n".join(texts).replace(LAST_IMAGE, "p2p:0.9.0"))
+        lab.apply("---\n".join(texts).replace(LAST_IMAGE, "p2p:0.10.0"))
         lab.await_rollout()
     shared = lab.pull_shared()
     cluster.kubectl("delete", "--cascade=foreground", *(f"--filename={path}" for path in paths))

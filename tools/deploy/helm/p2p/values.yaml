@@ -1,4 +1,4 @@
-# The image that `./dev image` or the Containerfile builds, such as registry.example/p2p:0.9.0. Required.
+# The image that `./dev image` or the Containerfile builds, such as registry.example/p2p:0.10.0. Required.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: pull-secret}]

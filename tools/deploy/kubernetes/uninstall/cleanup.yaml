@@ -30,7 +30,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: containerd
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: ["images","setup","--undo","--root","/host","--containerd"]
           resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
@@ -43,7 +43,7 @@ spec:
             - {name: containerd-0, mountPath: "/host/etc/containerd"}
             - {name: containerd-1, mountPath: "/host/etc/docker"}
         - name: store
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state, /var/lib/p2p/claims]
           resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
@@ -56,7 +56,7 @@ spec:
             - {name: state, mountPath: /var/lib/p2p}
       containers:
         - name: done
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           ports: # these keep the pod off a node until its p2p-agent and p2p-containerd have ended

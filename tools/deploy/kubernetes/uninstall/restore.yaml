@@ -28,7 +28,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: containerd
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           args: ["images","setup","--undo","--root","/host","--containerd"]
           resources: {"limits":{"memory":"128Mi"},"requests":{"cpu":"1m","memory":"16Mi"}}
@@ -42,7 +42,7 @@ spec:
             - {name: containerd-1, mountPath: "/host/etc/docker"}
       containers:
         - name: done
-          image: "registry.example/p2p:0.9.0"
+          image: "registry.example/p2p:0.10.0"
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           ports: # these keep the pod off a node until its p2p-agent and p2p-containerd have ended

@@ -83,17 +83,8 @@ securityContext:
   capabilities: {drop: [ALL]{{ with . }}, add: {{ toJson . }}{{ end }}}
 {{- end }}
 
-{{/*
-A container's resources, from (list VALUE MEMORY-REQUEST MEMORY-LIMIT). The last two apply if the value is missing, as after
-`helm upgrade --reuse-values` from version 0.8, since a ResourceQuota rejects a container without resources.
-*/}}
-{{- define "p2p.resources" -}}
-{{- $default := dict "requests" (dict "cpu" "1m" "memory" (index . 1)) "limits" (dict "memory" (last .)) -}}
-resources: {{ first . | default $default | toJson }}
-{{- end }}
-
 {{- define "p2p.helperResources" -}}
-{{ include "p2p.resources" (list .Values.helperResources "16Mi" "128Mi") }}
+resources: {{ toJson .Values.helperResources }}
 {{- end }}
 
 {{/*
@@ -135,9 +126,9 @@ exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
 timeoutSeconds: 5
 {{- end }}
 
-{{/* Not empty if agents drain. After `helm upgrade --reuse-values` from version 0.2, agent.drain is missing. */}}
+{{/* Not empty if agents drain. */}}
 {{- define "p2p.drains" -}}
-{{- $value := dig "enabled" "auto" (.Values.agent.drain | default dict) | toString }}
+{{- $value := toString .Values.agent.drain.enabled }}
 {{- if or (eq $value "true") (and (eq $value "auto") .Values.zoneLabel) }}yes{{ end }}
 {{- end }}
 

@@ -12,16 +12,14 @@
 {{- if not $trackers }}{{ fail "agents need a tracker: set tracker.count or tracker.external" }}{{ end }}
 {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
 {{- $drains := include "p2p.drains" . | empty | not }}
-{{- $drainSeconds := (.Values.agent.drain | default dict).timeoutSeconds | default 240 | int }}
+{{- $drainSeconds := int .Values.agent.drain.timeoutSeconds }}
 {{- $readsNode := or .Values.zoneLabel $drains }}
-{{- /* After `helm upgrade --reuse-values` from version 0.8, these three values are missing. */}}
-{{- $minSize := kindIs "invalid" $store.minSize | ternary "10%" $store.minSize }}
-{{- $criticalFree := kindIs "invalid" $store.criticalFree | ternary "" (toString $store.criticalFree) }}
+{{- $criticalFree := toString $store.criticalFree }}
 {{- if not $criticalFree }}
 {{- $number := regexFind "^[0-9.]+" (toString $store.minFree) }}
 {{- $criticalFree = printf "%s%s" (regexReplaceAll "\\.?0+$" (printf "%.2f" (mulf $number 0.6)) "") (trimPrefix $number (toString $store.minFree)) }}
 {{- end }}
-{{- $readsPods := and .Values.mirror.enabled (ne (toString $store.keepRunningImages) "false") }}
+{{- $readsPods := and .Values.mirror.enabled $store.keepRunningImages }}
 {{- $node := dict "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "credentials" (empty $readsNode | ternary "" "/credentials") "drain_timeout" ($drains | ternary $drainSeconds 0) }}
 {{- $zone := dict "zone_label" .Values.zoneLabel "config" "/config/agent.toml" }}
 {{- $setsZone := list .Values.agent.extraArgs .Values.agent.extraEnv | toJson | regexMatch "\"--zone[\"=]|\"P2P_(AGENT_)?ZONE\"" }}
@@ -92,7 +90,7 @@ spec:
           args: [
             agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock,
             --max-size, {{ quote $store.maxSize }}, --max-idle, {{ quote $store.maxIdle }}, --min-free, {{ quote $store.minFree }}, --replica-space, {{ quote $replicaSpace }},
-            --min-size, {{ quote $minSize }}, --critical-free, {{ quote $criticalFree }},
+            --min-size, {{ quote $store.minSize }}, --critical-free, {{ quote $criticalFree }},
             --listen, ":{{ $ports.peers }}", --advertise, "[$(NODE_ADDRESS)]:{{ $ports.peers }}", --metrics, "[$(NODE_ADDRESS)]:{{ $ports.metrics }}",
             --tracker, {{ join "," $trackers | quote }},
             {{- if .Values.zoneLabel }}
@@ -100,7 +98,7 @@ spec:
             {{- end }}
             {{- if .Values.grants.enabled }}
             --grants, "[$(NODE_ADDRESS)]:{{ $ports.grants }}",
-            {{- if eq (toString .Values.grants.legacy) "false" }}
+            {{- if not .Values.grants.legacy }}
             --no-legacy-grants,
             {{- end }}
             {{- end }}
@@ -191,7 +189,7 @@ spec:
             - {name: XDG_STATE_HOME, value: /state} # the default lies in store.path
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
-          {{- include "p2p.resources" (list .Values.agent.nodeResources "16Mi" "256Mi") | nindent 10 }}
+          resources: {{ toJson .Values.agent.nodeResources }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}

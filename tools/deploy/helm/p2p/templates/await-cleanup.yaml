@@ -65,7 +65,7 @@ spec:
       serviceAccountName: p2p-cleanup
       restartPolicy: Never
       nodeSelector: {{ toJson .Values.tracker.nodeSelector }}
-      {{- with (.Values.controller | default dict).affinity }}
+      {{- with .Values.controller.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
       # If this pod lands on a node that has just failed, it is replaced as soon as that is known.

@@ -40,7 +40,7 @@ spec:
             failureThreshold: 100000000 # a restart of this container could restart containerd again
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
-          {{- include "p2p.resources" (list .Values.containerd.resources "16Mi" "128Mi") | nindent 10 }}
+          resources: {{ toJson .Values.containerd.resources }}
           {{- if $restarts }}
           securityContext: {runAsUser: 0, privileged: true, readOnlyRootFilesystem: true}
           {{- else }}

@@ -1,8 +1,7 @@
 {{- /* Labels must also go after the last model, so it edits nodes wherever the chart reads nodes or creates a PriorityClass. */}}
 {{- $editsNodes := or .Values.models .Values.startupTaint .Values.zoneLabel (include "p2p.drains" .) .Values.priorityClass.create | empty | not }}
 {{- $namespace := .Release.Namespace }}
-{{- /* After `helm upgrade --reuse-values` from version 0.8, these values are missing. */}}
-{{- $controller := .Values.controller | default dict }}
+{{- $controller := .Values.controller }}
 {{- $objects := list }}
 {{- $rules := list }}
 {{- $clusterRules := list (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "list" "watch" "patch")) }}
@@ -44,9 +43,7 @@
 {{- range .Values.models }}{{ $models = append $models (include "p2p.modelVolume" (list $ .) | fromJson) }}{{ end }}
 {{- $settings := dict "models" $models "objects" $objects "startup_taint" (.Values.startupTaint | default "") "edits_nodes" $editsNodes }}
 {{- $_ := merge $settings (dict "pods" (printf "/api/v1/namespaces/%s/pods" $namespace) "credentials" "/credentials" "report" "/state/status") }}
-{{- /* After `helm upgrade --reuse-values` from version 0.4, the timeout is missing. */}}
-{{- $timeout := .Values.startupTaintTimeoutSeconds }}
-{{- $_ := set $settings "taint_timeout" (kindIs "invalid" $timeout | ternary 600 (int $timeout)) }}
+{{- $_ := set $settings "taint_timeout" (int .Values.startupTaintTimeoutSeconds) }}
 {{- if $models }}{{ $_ := set $settings "metrics_port" (int .Values.agent.ports.metrics) }}{{ end }}
 {{- if gt (len (toJson $settings)) 131000 }}
 {{- fail "models: too many models and namespaces; their description must fit into one argument of 128 KiB" }}
@@ -92,7 +89,7 @@ spec:
           readinessProbe:
             {{- include "p2p.reportProbe" . | nindent 12 }}
             periodSeconds: 5
-          {{- include "p2p.resources" (list $controller.resources "32Mi" "512Mi") | nindent 10 }}
+          resources: {{ toJson $controller.resources }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /state}

@@ -57,7 +57,8 @@ spec:
             {{- include "p2p.reportProbe" $ | nindent 12 }}
             periodSeconds: 5
             failureThreshold: 1
-          {{- include "p2p.resources" (list .resources "16Mi" "512Mi") | nindent 10 }}
+          {{- /* A ResourceQuota rejects a container without resources. */}}
+          resources: {{ .resources | default (dict "requests" (dict "cpu" "1m" "memory" "16Mi") "limits" (dict "memory" "512Mi")) | toJson }}
           {{- include "p2p.unprivileged" $ | nindent 10 }}
           volumeMounts:
             - {name: store, mountPath: /var/lib/p2p} # one mount, since hard links cannot cross two

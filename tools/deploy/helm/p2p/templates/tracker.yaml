@@ -1,5 +1,4 @@
-{{- /* After `helm upgrade --reuse-values` from version 0.2, tracker.persistence is missing. */}}
-{{- $persistence := .Values.tracker.persistence | default dict }}
+{{- $persistence := .Values.tracker.persistence }}
 {{- range $name := include "p2p.trackers" . | fromJsonArray }}
 {{- $namespace := $.Release.Namespace }}
 ---

@@ -62,7 +62,7 @@ spec:
 {{- end }}
 {{- end }}
 
-{{- $persistence := .Values.tracker.persistence | default dict }}
+{{- $persistence := .Values.tracker.persistence }}
 {{- range $name := $persistence.enabled | default false | ternary (include "p2p.trackers" . | fromJsonArray) list }}
 {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
 {{- $class := .spec.storageClassName | default "" }}

@@ -1,4 +1,25 @@
 {{- /* Refuses the values that the schema could not explain. Helm renders the templates in reverse order, so this one comes first. */}}
+{{- /* `helm upgrade --reuse-values` replaces the defaults by those of the release's first chart, which may lack these. */}}
+{{- range $name := list "agent.drain.enabled" "agent.drain.timeoutSeconds" "agent.nodeResources" "containerd.resources" "controller.resources" "grants.legacy" "helperResources" "startupTaintTimeoutSeconds" "store.criticalFree" "store.keepRunningImages" "store.minSize" "tracker.persistence.size" }}
+{{- $value := $.Values }}
+{{- range splitList "." $name }}{{ if not (kindIs "invalid" $value) }}{{ $value = index $value . }}{{ end }}{{ end }}
+{{- if kindIs "invalid" $value }}
+{{- fail (printf "%s is missing or null. If the release was first installed before 0.9.0, upgrade with --reset-then-reuse-values instead of --reuse-values" $name) }}
+{{- end }}
+{{- end }}
+
+{{- /* A pod with a name that p2p no longer accepts would not start. */}}
+{{- range .Values.agent.extraEnv }}
+{{- if regexMatch "^P2P_([A-Z]+_)?(LANES|PATIENCE)$" (toString .name) }}
+{{- fail (printf "agent.extraEnv: p2p no longer accepts %s; rename it to %s" .name (.name | replace "LANES" "THREADS" | replace "PATIENCE" "STALL_TIMEOUT")) }}
+{{- end }}
+{{- end }}
+{{- range $index, $model := .Values.models }}
+{{- if regexMatch "\"--patience[\"=]" (toJson $model.extraArgs) }}
+{{- fail (printf "models[%d].extraArgs: p2p no longer accepts --patience; write --stall-timeout" $index) }}
+{{- end }}
+{{- end }}
+
 {{- $store := .Values.store }}
 {{- $maxBytes := include "p2p.bytes" (list "store.maxSize" $store.maxSize) | float64 }}
 {{- if not (has (toString $store.replicaSpace) (list "" "0")) }}
@@ -64,7 +85,7 @@
 {{- if not (contains "-----BEGIN CERTIFICATE-----" .) }}{{ fail "caCertificates must be PEM text; pass a file by --set-file caCertificates=FILE" }}{{ end }}
 {{- end }}
 
-{{- with (.Values.tracker.persistence | default dict).size }}
+{{- with .Values.tracker.persistence.size }}
 {{- if not (regexMatch "^[1-9][0-9]*[MGT]i?$" (toString .)) }}
 {{- fail (printf "tracker.persistence.size: %q is not a Kubernetes quantity; write it like 500Mi or 1Gi" (toString .)) }}
 {{- end }}
@@ -80,7 +101,7 @@
 
 {{- $labels := pick .Values "commonLabels" }}
 {{- range $name, $workload := merge (pick .Values "tracker" "controller") $daemonSets }}
-{{- $_ := set $labels (print $name ".podLabels") ($workload | default dict).podLabels }}
+{{- $_ := set $labels (print $name ".podLabels") $workload.podLabels }}
 {{- end }}
 {{- range $name, $each := $labels }}
 {{- range $key, $_ := pick ($each | default dict) "app.kubernetes.io/name" "app.kubernetes.io/part-of" "app.kubernetes.io/component" }}
@@ -102,8 +123,8 @@
 {{- fail "startupTaint needs mirror.enabled and containerd.setup, since it is removed once the node pulls through the mirror" }}
 {{- end }}
 
-{{- if regexMatch ":v?0[.][1-7][.]0(@|$)" .Values.image }}
-{{- fail "the image has a version of p2p before 0.8.0; upgrade to the chart and image of 0.8.0 first, and only then to a later version, with --set image=REGISTRY/p2p:TAG" }}
+{{- if regexMatch ":v?0[.][1-8][.]0(@|$)" .Values.image }}
+{{- fail "the image has a version of p2p before 0.9.0; upgrade to the chart and image of 0.9.0 first, and only then to a later version, with --set image=REGISTRY/p2p:TAG" }}
 {{- end }}
 
 {{- if and .Values.priorityClass.create (hasPrefix "system-" (toString .Values.priorityClass.name)) }}
