@@ -24,7 +24,7 @@ def make(commit: str, folder: pathlib.Path) -> pathlib.Path:
     binary = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release")) / f"p2p-{commit}.xz"
     if not binary.exists():
         raise CannotRun(f"there is no released binary at {binary}; P2P_RELEASED may name its folder")
-    sources = subprocess.run(["git", "archive", commit, "tools/deploy", "cmake"], cwd=ROOT, capture_output=True)
+    sources = subprocess.run(["git", "archive", commit, "tools/deploy", "cmake", "CHANGELOG.md"], cwd=ROOT, capture_output=True)
     if sources.returncode != 0:
         raise CannotRun(f"commit {commit} is not in this clone")
     folder.mkdir()
