@@ -4,8 +4,8 @@
 
 namespace p2p {
 
-inline constexpr char kProgramVersion[] = "0.9.0";
-inline constexpr char kReleaseDate[] = "2027-01-05";
+inline constexpr char kProgramVersion[] = "0.10.0";
+inline constexpr char kReleaseDate[] = "2027-01-10";
 
 // The commit that was built: "abc1234", "abc1234-dirty", or "" if it is unknown. Defined in the
 // library p2p_commit, which only the program links, so that a new commit relinks nothing else.
