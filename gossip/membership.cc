@@ -455,7 +455,7 @@ void Membership::send(const Endpoint& where, const MemberKey& to, Packet packet)
 std::uint32_t Membership::fresh_number() {
   std::uint8_t count[8];
   put_u64(count, ++numbers_);
-  return number_of_skipper(get_u32(Hasher::keyed(secret_).update(count).finish().bytes.data()));
+  return request_number(get_u32(Hasher::keyed(secret_).update(count).finish().bytes.data()));
 }
 
 const Membership::Member* Membership::random_other() {

@@ -126,7 +126,7 @@ std::uint32_t Membership::challenge_of(const Sender& sender) const {
   hasher.update(numbers);
   hasher.update(sender.id.view());
   const Digest digest = hasher.finish();
-  return number_of_skipper(get_u32(digest.bytes.data()));
+  return request_number(get_u32(digest.bytes.data()));
 }
 
 bool Membership::is_proven(const Sender& sender) const {

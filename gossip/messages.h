@@ -153,11 +153,8 @@ struct Proof {
 using Packet = std::variant<Ping, Ack, Relay, RelayAnswer, Greet, Welcome, Gossip, Digests, Listing,
                             Want, Records, AskAbsent, Absent, Proof>;
 
-// The number of a question or a challenge: never 0, and without the top bit. Version 0.8.0 sends a
-// Proof only to a member that chooses such numbers.
-inline std::uint32_t number_of_skipper(std::uint32_t random) {
-  return (random | 0x40000000u) & 0x7fffffffu;  // always five bytes long
-}
+// A request number or a challenge. It is never 0, and its encoding always takes five bytes.
+inline std::uint32_t request_number(std::uint32_t random) { return random | 0x40000000u; }
 
 // Their sizes, without building them.
 std::size_t encoded_bytes(const Packet& packet);

@@ -268,8 +268,6 @@ struct Heartbeat {
   bool operator==(const Heartbeat&) const = default;
 };
 
-// The next three are only for a side with Ability::kPrefixes.
-
 // The receiver may encode each of these chunks against its prefix, the next time that it sends the
 // chunk. An empty list withdraws all offers.
 struct Prefixes {

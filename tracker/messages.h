@@ -159,7 +159,7 @@ struct Lookup {
   SwarmId swarm;
   std::uint8_t want = 0;
   // A person is looking: the owner asks the peers for reports, and sends Figures before the
-  // Handout. Version 0.8.0 ignores this.
+  // Handout.
   bool watches = false;
   bool operator==(const Lookup&) const = default;
 };

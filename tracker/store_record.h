@@ -24,7 +24,7 @@ struct StoredPeer {
   Endpoint endpoint;  // port 0: it listens nowhere, is counted and never handed out
   bool complete = false;
   std::string zone;  // base/zone.h; empty: none
-  // Records with it have keys of their own, where 0.8.0 looks for them.
+  // Records with it have keys of their own, where 0.9.0 looks for them.
   std::optional<SiteAddress> site = {};
   bool operator==(const StoredPeer&) const = default;
 };

@@ -8,10 +8,9 @@
 namespace p2p {
 
 // A number is never used for something else, and never goes away. Every supported version has all
-// up to kSupported. They are still sent, since 0.8.0 checks each of them.
+// up to kSupported. All are still sent, since 0.9.0 checks 13 and 14.
 enum class Ability : std::uint8_t {
-  kSupported = 13,  // version 0.8.0 or later; see too_old_error()
-  kPrefixes = 14,   // prefixes, their probes, and compressed messages
+  kSupported = 14,  // version 0.9.0 or later; see too_old_error()
 };
 
 // Also holds those that only a later version has a name for.
@@ -20,7 +19,7 @@ class Abilities {
   static constexpr std::uint8_t kHighest = 127;
 
   // All of this version.
-  static Abilities own() { return up_to(static_cast<std::uint8_t>(Ability::kPrefixes)); }
+  static Abilities own() { return up_to(static_cast<std::uint8_t>(Ability::kSupported)); }
   static Abilities up_to(std::uint8_t last) {
     Abilities all;
     for (std::uint8_t number = 1; number <= last; ++number) all.add(number);

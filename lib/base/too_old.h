@@ -1,4 +1,4 @@
-// The one refusal of programs before version 0.8.0: peers, trackers, agents and commands.
+// The one refusal of programs before version 0.9.0: peers, trackers, agents and commands.
 #pragma once
 
 #include <string>
@@ -9,7 +9,7 @@ namespace p2p {
 
 // `who` is the subject of the message, such as "the agent". It fits into a Bye or a Refusal.
 inline std::string too_old_text(const std::string& who) {
-  return who + " runs a version of p2p before 0.8.0; upgrade all hosts to 0.8.0 first, and only " +
+  return who + " runs a version of p2p before 0.9.0; upgrade all hosts to 0.9.0 first, and only " +
          "then to a later version";
 }
 

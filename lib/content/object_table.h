@@ -11,7 +11,7 @@ namespace p2p {
 
 // These limits apply to one note. Its tables list the largest objects, at 45 bytes each.
 inline constexpr std::size_t kMaxNoteTables = 20'000, kMaxNoteObjects = 100'000;
-// A note has two pages, since 0.8.0 limits the size of each.
+// A note has a short first page, which a reader still takes once its budget for long ones is spent.
 inline constexpr std::size_t kFirstPageTables = 8;
 
 struct ObjectTable {

@@ -34,7 +34,7 @@ struct MemberList {
 // Sorted by address. `statuses` filters by gossip::name_of(); empty means all.
 Result<MemberList> list_members(net::SteppedLoop& loop, const QueryConfig& config,
                                 const std::vector<std::string>& statuses);
-// Returns the TCP addresses of the live members that run a version before 0.8.0. Gossip does not
+// Returns the TCP addresses of the live members that run a version before 0.9.0. Gossip does not
 // tell a version, so this takes a handshake with each. It ends after kVersionSurveyTime.
 Result<std::vector<HostPort>> find_too_old_members(net::SteppedLoop& loop, const Keyring& keys,
                                                    const MemberList& list);

@@ -99,7 +99,7 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.unix_ms, kMaxUnixMs, "unix_ms");
     fields.flag(message.is_settled, "is_settled");
     fields.flag(message.has_more, "has_more");
-    bool knows_hosts = true;  // commands of 0.8.0 require it
+    bool knows_hosts = true;  // has no effect, but 0.9.0 needs a flag in this place
     fields.flag(knows_hosts, "knows_hosts");
     fields.clipped(message.state_problem, kMaxReasonBytes, "state_problem");
     fields.number(message.retired_followers, UINT32_MAX, "retired_followers");

@@ -81,7 +81,7 @@ struct Health {
   std::uint64_t roomy_capacity = UINT64_MAX;  // the same without using the disk reserve
   std::string problem = {};
   std::uint64_t pinned_bytes = 0;         // of replicas that a pin keeps too
-  std::optional<RateLimits> limits = {};  // version 0.8.0 does not tell them
+  std::optional<RateLimits> limits = {};  // unset until the host has reported
   bool operator==(const Health&) const = default;
 };
 
@@ -185,7 +185,7 @@ struct Tally {
   std::uint32_t witnesses = 0;  // live hosts that have this version on disk
   Shortage shortage = Shortage::kNone;
   std::string reason = {};
-  std::optional<DownHosts> down_hosts = {};  // only for kById, and not from version 0.8.0
+  std::optional<DownHosts> down_hosts = {};  // only for kById
 };
 
 struct Location {

@@ -10,7 +10,6 @@ namespace p2p::replica {
 namespace {
 
 constexpr char kEndedMark[] = " [until ", kExpectedMark[] = " [expected ";
-// Version 0.8.0 hides all that follows either mark.
 constexpr std::string_view kSeriesMark = " seed ";
 constexpr std::size_t kSeriesHashDigits = 24, kMaxSeriesBytes = 2 * kSeriesHashDigits + 1;
 

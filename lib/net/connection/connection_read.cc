@@ -330,7 +330,7 @@ void Connection::note_outgoing(const WireMessage& message) {
 }
 
 void Connection::offer_prefixes(ChunkIndex requested) {
-  if (!io_ || !io_->prefixes || !session_->abilities.has(Ability::kPrefixes)) return;
+  if (!io_ || !io_->prefixes) return;
   for (peer::Prefixes& offers : sent_offers_.before_request(requested, *io_->prefixes, prefix_key_))
     queue(peer::Message(std::move(offers)));
 }

@@ -54,7 +54,6 @@ void Connection::send(const WireMessage& message, bool may_compress) {
 // could reveal the secret.
 void Connection::queue(const WireMessage& message, bool may_compress) {
   outbox_.push_message(message, may_compress && family_of(message) == Family::kSwarm &&
-                                    session_->abilities.has(Ability::kPrefixes) &&
                                     lane_.effort().effort_for(link_) != Effort::kZerosOnly);
 }
 

@@ -11,6 +11,7 @@ namespace {
 // A usual message in its frame takes one block of memory.
 constexpr std::size_t kFirstBytes = 640;
 constexpr std::uint32_t kMaxGatheredPayloadBytes = 32;
+// The Bye that refuses a program before 0.9.0 must stay below this, since it cannot decompress.
 constexpr std::size_t kMinCompressedMessageBytes = 512;
 
 }  // namespace

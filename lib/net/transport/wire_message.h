@@ -12,7 +12,7 @@
 namespace p2p::net {
 
 enum class Family : std::uint8_t { kAnnounce = 1, kSwarm = 2, kParallelConnections = 3 };
-// In place of a family: the rest is a zstd frame of a whole body. Needs Ability::kPrefixes.
+// In place of a family: the rest is a zstd frame of a whole body.
 inline constexpr std::uint8_t kCompressedMessage = 4;
 
 // Control messages for the strands of a connection (net/connection/parallel_connections.h).

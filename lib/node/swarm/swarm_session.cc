@@ -216,13 +216,12 @@ void SwarmSession::fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Dur
 
 void SwarmSession::probe_prefixes(const PrefixPlan& plan) {
   const auto sender = core_.outline_sender();
-  const net::Opened* const opened = sender ? &open_.at(*sender).opened : nullptr;
-  if (opened == nullptr || !opened->abilities.has(Ability::kPrefixes))
-    return outline_handlers_.on_verdict(false);
+  if (!sender) return outline_handlers_.on_verdict(false);
 
+  const net::Opened& opened = open_.at(*sender).opened;
   tell(&peer::Session::probe,
        peer::PrefixProbe{
-           plan.sample(peer::kMaxProbedPrefixes, peer::kMaxSpansInMessage, opened->prefix_key)});
+           plan.sample(peer::kMaxProbedPrefixes, peer::kMaxSpansInMessage, opened.prefix_key)});
 }
 
 void SwarmSession::want_details(std::shared_ptr<const Outline> outline,
@@ -544,7 +543,7 @@ void SwarmSession::serve(const peer::Serve& request) {
         : transport_.send(id, peer::Message(peer::ManifestPart()));
   } else if (const auto* outline = std::get_if<peer::OutlineRequest>(&request.request)) {
     outlines_.on_request(id, *outline);
-    if (opened.abilities.has(Ability::kPrefixes)) prefixes_.prepare(io_.get());
+    prefixes_.prepare(io_.get());
   } else if (const auto* probe = std::get_if<peer::PrefixProbe>(&request.request)) {
     prefixes_.on_probe(id, opened.prefix_key, *probe,
                        io_ && core_.swarm().complete() ? io_ : nullptr);

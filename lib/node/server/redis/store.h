@@ -125,8 +125,8 @@ class RedisStore {
   void end_reading(const Reading& reading, bool shared);
   void skip(const std::string& what);
 
-  // A swarm has a second hash and channel, which older trackers do not read, for the records that
-  // include a site.
+  // A swarm has a second hash and channel for the records that include a site, since 0.9.0
+  // looks for them there.
   std::string key_of(const SwarmId& swarm, bool of_sites = false) const;
   std::string channel_of(const SwarmId& swarm, bool of_sites = false) const;
   Duration unix_now() const;
