@@ -1,7 +1,6 @@
 # Formats and decisions, without I/O: all that the fuzz targets link.
 add_library(p2p_copy_core STATIC
   coordinator.cc
-  earlier_host.cc
   executable.cc
   folder_level.cc
   frames.cc

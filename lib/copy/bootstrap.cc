@@ -26,8 +26,7 @@ constexpr std::size_t kBinaryHashDigits = 16;
 // Hosts may share a home over NFS, where replacing a running binary would crash it. So `ln` lets
 // the first upload win. With `as_root`, a program runs only if no third user can change it or any
 // folder above it.
-// The script prefers a cached binary, then a recent p2p in PATH, then an upload. A p2p with the
-// oldest supported frames is the last resort.
+// The script prefers a cached binary, then a supported p2p in PATH, then an upload.
 constexpr const char* kScript = R"sh({
 unset P2P_CONFIG
 say() { printf '\n%s%s\n' '@MARKER@' "$*"; }
@@ -55,10 +54,8 @@ own() { [ -O "$1" ] && [ ! -h "$1" ] && case $(ls -ld "$1") in ?????w* | ???????
 new=
 refuse() {
   rm -f "$new"
-  version=@OLDEST@
-  if works p2p; then say earlier "$(id -g ${sudo:+root})" "$(id -gn ${sudo:+root} 2>/dev/null)"; run p2p; fi
   case $(trusted p2p && "$program" --version </dev/null 2>/dev/null) in
-    'p2p 0.'[1-7].*) say "unsupported $*. @TOO_OLD@" ;;
+    'p2p 0.'[1-8].*) say "unsupported $*. @TOO_OLD@" ;;
     *) say "unsupported $*" ;;
   esac
   exit 1
@@ -172,15 +169,13 @@ Result<Bootstrap> Bootstrap::make(Duration timeout) {
   const std::string version = absl::StrCat(kProtocolVersion),
                     seconds =
                         absl::StrCat(std::chrono::ceil<std::chrono::seconds>(timeout).count());
-  std::string script =
-      absl::StrReplaceAll(kScript, {{"@MARKER@", std::string(kMarker)},
-                                    {"@OLDEST@", absl::StrCat(kOldestProtocolVersion)},
-                                    {"@TOO_OLD@", too_old_text("The host")},
-                                    {"@VERSION@", version},
-                                    {"@SECONDS@", seconds},
-                                    {"@BINARIES@", cases},
-                                    {"@SYSTEM@", "Linux " + binaries[0].machine},
-                                    {"@OTHER@", other}});
+  std::string script = absl::StrReplaceAll(kScript, {{"@MARKER@", std::string(kMarker)},
+                                                     {"@TOO_OLD@", too_old_text("The host")},
+                                                     {"@VERSION@", version},
+                                                     {"@SECONDS@", seconds},
+                                                     {"@BINARIES@", cases},
+                                                     {"@SYSTEM@", "Linux " + binaries[0].machine},
+                                                     {"@OTHER@", other}});
   return Bootstrap{{self, "cp-host", version, seconds}, std::move(script), std::move(binaries)};
 }
 

@@ -5,8 +5,6 @@
 //
 //   login              the shell runs
 //   send ARCH [gzip]   it reads that binary from stdin; again if that folder is full
-//   earlier GID NAME   it cannot run this binary, and starts the host's p2p with the oldest frames,
-//                      under this primary group
 //   unsupported TEXT   it ends
 //   ready              from `p2p cp-host`: frames follow in both directions
 #pragma once

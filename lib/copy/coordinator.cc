@@ -26,7 +26,7 @@ std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source
   return {all.begin() + static_cast<std::ptrdiff_t>(seed.excludes_from_files), all.end()};
 }
 
-FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source, bool is_host_earlier) {
+FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.source = source;
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
@@ -40,9 +40,7 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source, bool 
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
   const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
   const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0;
-  // 0.8.0 would swap the top folder for one with the default mode.
-  const bool may_open_top = is_host_earlier && source.is_folder && !seed.tree.archive;
-  if (job.overwrite && (job.dry_run || has_patterns || has_rounds || may_open_top)) {
+  if (job.overwrite && (job.dry_run || has_patterns || has_rounds)) {
     job.overwrite = false;
     job.placement.updates = job.placement.deletes = true;
   }
@@ -62,7 +60,7 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
   for (SeedJob& seed : plan_.seeds) {
     seed.deletes = plan_.fetch.placement.deletes || plan_.fetch.overwrite;
     seed.uses_agent = plan_.fetch.uses_agent;
-    seed.tree.cuts_at_files = seed.relays_copies = true;
+    seed.tree.cuts_at_files = true;
   }
 }
 
@@ -112,34 +110,19 @@ void Coordinator::on_activity(std::size_t number, Time now) {
   logins_.on_activity(number, now);
 }
 
-void Coordinator::on_ready(std::size_t number, Time now,
-                           const std::optional<EarlierHost>& earlier) {
+void Coordinator::on_ready(std::size_t number, Time now) {
   if (members_[number].state != State::kStarting) return;
 
   logins_.on_ready(number);
   members_[number].state = State::kReady;
-  members_[number].earlier = earlier;
   if (number > 0) send_jobs(number, now);
   if (number == 0)
     for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));
   start_more(now);
 }
 
-// Fails a host that could not copy the offer safely.
-bool Coordinator::admit(std::size_t number, const Seeding& offer) {
-  const Member& member = members_[number];
-  if (member.state != State::kReady || !member.earlier) return true;
-
-  const bool hides_groups = members_[0].earlier && plan_.seeds[offer.index].tree.archive;
-  const Status safe = check_earlier_host(*member.earlier, offer, hides_groups, plan_.fetch);
-  if (!safe) on_closed(number, safe.error());
-  return safe.has_value();
-}
-
 void Coordinator::send_jobs(std::size_t number, Time now) {
   if (!source_) return;
-  for (const RoundTracker& source : seeded_)
-    if (!admit(number, source.offer())) return;
   for (RoundTracker& source : seeded_) send_job(number, source, now);
 }
 
@@ -148,10 +131,9 @@ void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
   if (member.state != State::kReady || !source.take_job(number)) return;
 
   const Seeding& offer = source.offer();
-  if (!admit(number, offer)) return;
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   plan_.fetch.namesakes = namesakes_[offer.name];
-  FetchJob job = job_for(plan_.fetch, plan_.seeds[offer.index], offer, member.earlier.has_value());
+  FetchJob job = job_for(plan_.fetch, plan_.seeds[offer.index], offer);
   if (moved_) job.source.link.seeders = moved_->seeders;
   send(number, frame_of(job));
   progressed_ = received_ = now;
@@ -195,9 +177,6 @@ void Coordinator::forward(std::size_t number, Frame frame) {
 }
 
 void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
-  if (members_[0].earlier)
-    if (const Status safe = check_earlier_source(seeding, plan_.seeds.front(), plan_.fetch); !safe)
-      return on_closed(0, safe.error());
   if (source_) return on_later_offer(seeding, now);
   if (!namesakes_.try_emplace(seeding.name).second)
     return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
@@ -369,10 +348,7 @@ Result<std::vector<Done>> Coordinator::outcome_of(std::size_t host) const {
     else if (done.withheld_deletions > 0)
       writing.push_back("withheld " + describe_spared(done.withheld_deletions, round));
 
-    if (!round.failure.empty())
-      missing.push_back(round.failure);
-    else if (members_[0].earlier && round.kind == Round::Kind::kWithheldDeletions && !is_as_is)
-      missing.push_back("a file of " + source.offer().name + " vanished");  // 0.8.0 only warns
+    if (!round.failure.empty()) missing.push_back(round.failure);
   }
 
   if (withheld > 0)

@@ -16,7 +16,6 @@
 #include <set>
 #include <vector>
 
-#include "copy/earlier_host.h"
 #include "copy/login_queue.h"
 #include "copy/messages.h"
 #include "copy/round_tracker.h"
@@ -62,8 +61,7 @@ class Coordinator {
 
   void on_timeout(Time now);
   void on_activity(std::size_t number, Time now);
-  void on_ready(std::size_t number, Time now,
-                const std::optional<EarlierHost>& earlier = std::nullopt);
+  void on_ready(std::size_t number, Time now);
   void on_frame(std::size_t number, Frame frame, Time now);
   void on_closed(std::size_t number, const Error& why, LoginFailure login = LoginFailure::kFinal);
 
@@ -82,14 +80,12 @@ class Coordinator {
     Time heard = {};
     bool is_done = false, has_failed = false, is_tunnelled = false;
     bool has_outcome = false;
-    std::optional<EarlierHost> earlier = std::nullopt;
     std::size_t complete_sources = 0;
     Progress progress = {};
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
 
   void start_more(Time now);
-  bool admit(std::size_t number, const Seeding& offer);
   void send_jobs(std::size_t number, Time now);
   void send_job(std::size_t number, RoundTracker& source, Time now);
   void begin_copy(Time now);

@@ -11,9 +11,8 @@
 
 namespace p2p::copy {
 
-// A change that the other side must understand needs a new version. A host accepts all versions
-// from that of p2p 0.8.0 on.
-inline constexpr unsigned kProtocolVersion = 6, kOldestProtocolVersion = 5;
+// A change that the other side must understand needs a new version. That of p2p 0.9.0 is 6.
+inline constexpr unsigned kProtocolVersion = 6;
 // Above the patterns of one command.
 inline constexpr std::size_t kMaxFramePayloadBytes = std::size_t{8} << 20;
 

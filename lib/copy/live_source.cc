@@ -207,7 +207,7 @@ void LiveSource::add_open_files(Round& round) {
     const bool only_extends = trust.writing != VersionTrust::Writing::kNone && !job_.as_is;
     if (only_extends) open_files_.emplace(entry.path, trust);
 
-    if (only_extends && job_.relays_copies)
+    if (only_extends)
       round.open_files.push_back({entry.path, file.entry, entry.size_bytes});
     else if (trust.max_replaced_bytes && !job_.as_is)
       round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);

@@ -132,7 +132,6 @@ Seeding describe_source(const fs::path& path, const std::string& name, const Man
       source.nested.push_back(entry.path);
   if (source.is_folder && content.archive)
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
-  source.has_cuts = content.cuts.has_value();
   if (content.archive) describe_groups(content, source);
   source.home = own_home();
   return locate(path, std::move(source));

@@ -49,15 +49,16 @@ struct SeedJob {
   bool may_vanish = false;              // it has existed, and is not the only source
   bool deletes = false;                 // the hosts delete the files that it lacks
   bool skips_unreadable = false;
-  bool as_is = false;          // no copy on a host is protected from a file that is being written
-  bool relays_copies = false;  // the coordinator passes on Copies, which that of 0.8.0 does not
+  bool as_is = false;  // no copy on a host is protected from a file that is being written
   std::vector<std::string> link_excludes = {};  // Manifest::excludes of a downloaded link
   bool uses_agent = false;                      // if its host has one
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
-    P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is, relays_copies);
+    P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is);
     P2P_KEYS(kSparse, link_excludes, uses_agent);
+    bool relays_copies = true;  // a source of 0.9.0 needs it to fill Round::open_files
+    f("relays_copies", relays_copies, Presence::kOptional);
   }
 };
 
@@ -117,7 +118,7 @@ struct Seeding {
   std::vector<std::string> nested = {};
   unsigned mode = 0777;
   std::string address = {};  // on the network on which the user has named its host, if known
-  std::string disk = {};     // disk_id(); empty if the source knows no Marker
+  std::string disk = {};     // disk_id()
   std::string backing = {};  // backing_path()
   std::int64_t ctime_ns = 0;
   bool hides_inode = false;  // its mount may invent inode numbers
@@ -125,17 +126,18 @@ struct Seeding {
   unsigned plain_mode = 0;   // of a new top folder, which does not get the ACL
   std::size_t index = 0;     // among the sources that have not vanished
   Round round = {};
-  bool has_cuts = false;  // only a coordinator of 0.8.0 reads it
   std::uint32_t group = 0;
-  GroupNames groups = {};                       // all of its groups; 0.8.0 sends none
-  GroupNames project_groups = {};               // those that may read a file which others may not
-  std::set<std::uint32_t> favored_groups = {};  // those that have any access which others lack
-  std::size_t unreadable = 0;                   // the number of paths that it has skipped
+  GroupNames groups = {};          // all of its groups
+  GroupNames project_groups = {};  // those that may read a file which others may not
+  // The groups that have any access which others lack. A coordinator of 0.9.0 needs them to refuse
+  // an unsafe copy to a host of 0.8.0.
+  std::set<std::uint32_t> favored_groups = {};
+  std::size_t unreadable = 0;  // the number of paths that it has skipped
   std::vector<std::string> matched_excludes = {};
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
-    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups, unreadable);
+    P2P_KEYS(kOptional, plain_mode, index, round, group, project_groups, unreadable);
     P2P_KEYS(kOptional, matched_excludes, groups, favored_groups);
   }
 };

@@ -8,7 +8,6 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "base/json.h"
 
@@ -32,15 +31,6 @@ Result<std::pair<Fd, Fd>> socket_pair() {
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
     return system_error("create", "a socket", errno);
   return std::pair(Fd(ends[0]), Fd(ends[1]));
-}
-
-// `id -gn` prints the number of a group that has no name.
-EarlierHost parse_earlier(std::string_view text) {
-  const std::size_t space = std::min(text.find(' '), text.size());
-  const std::string id(text.substr(0, space)), name(text.substr(std::min(space + 1, text.size())));
-  EarlierHost host{.group_name = name == id ? "" : name};
-  if (!absl::SimpleAtoi(id, &host.group)) host.group = UINT32_MAX;
-  return host;
 }
 
 }  // namespace
@@ -156,7 +146,7 @@ void RemoteShell::on_bytes(std::string_view bytes) {
 }
 
 void RemoteShell::on_line(std::string_view line) {
-  constexpr std::string_view kUnsupported = "unsupported ", kEarlier = "earlier ";
+  constexpr std::string_view kUnsupported = "unsupported ";
   if (!line.starts_with(kMarker)) return;
   line.remove_prefix(kMarker.size());
   handlers_.on_activity();
@@ -166,11 +156,9 @@ void RemoteShell::on_line(std::string_view line) {
   if (line == "ready") {
     is_ready_ = true;
     errors_seen_ = {};  // a banner
-    handlers_.on_ready(earlier_);
+    handlers_.on_ready();
   } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
     upload(*wanted, line.ends_with(" gzip"));
-  } else if (line.starts_with(kEarlier)) {
-    earlier_ = parse_earlier(line.substr(kEarlier.size()));
   } else if (line != "login") {
     fail(io_error(
         Cause::kUnsupported,

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "copy/bootstrap.h"
-#include "copy/earlier_host.h"
 #include "copy/frames.h"
 #include "copy/login_queue.h"
 #include "copy/shell_errors.h"
@@ -43,7 +42,7 @@ class RemoteShell {
   struct Handlers {
     std::function<void()> on_activity;
     std::function<void(std::size_t bytes)> on_upload;  // the host needs the binary; once
-    std::function<void(const std::optional<EarlierHost>&)> on_ready;
+    std::function<void()> on_ready;
     std::function<void(Frame)> on_frame;
     std::function<void(const std::string&)> on_warning;
     std::function<void(const Error&, LoginFailure)> on_closed;
@@ -84,7 +83,6 @@ class RemoteShell {
   int uploads_ = 0;
   std::optional<double> uploaded_;
   bool is_ready_ = false, is_ssh_ = false;
-  std::optional<EarlierHost> earlier_;
   std::optional<Error> failure_;
   const HostBinary* compressing_ = nullptr;
   net::Timer compression_timer_, end_timer_;

@@ -136,7 +136,7 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.longer_text = find_longer_copies(source.round.open_text, place);
   facts.open_copies = find_copies(source.round.open_files, place);
   facts.may_overlap_in_container = may_overlap_in_container(job, facts, home);
-  facts.groups = match_own_groups(named_groups(source));
+  facts.groups = match_own_groups(source.groups);
   facts.level = find_level(job, facts.path);
   return facts;
 }

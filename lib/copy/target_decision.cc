@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "base/too_old.h"
 #include "copy/rsync_patterns.h"
 #include "os/disk_space.h"
 
@@ -71,6 +72,14 @@ Result<std::string> check_place(const FetchJob& job, const TargetFacts& facts) {
   return std::string();
 }
 
+// A coordinator of 0.9.0 relays the rounds of a source of 0.8.0. Its extensions may begin with a
+// depth, as in "/*/*.csv", and would then spare no file from deletion.
+Status check_source_version(const Round& round) {
+  for (const std::string& extension : round.spared_extensions)
+    if (extension.find('/') != std::string::npos) return too_old_error("the source's host");
+  return {};
+}
+
 Result<Placement> placement_for(const FetchJob& job) {
   Placement placement = job.placement;
   placement.is_exact = true;
@@ -82,12 +91,10 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.deletes &= round.kind != Round::Kind::kPartial;
   placement.updates |= job.has_written;
   placement.skipped = round.skipped;
-  // A source of 0.8.0 may put a depth before an extension, as in "/*/*.csv".
-  for (const std::string& each : round.spared_extensions)
-    placement.spared_extensions.push_back(each.substr(std::min(each.find('.'), each.size())));
+  placement.spared_extensions = round.spared_extensions;
   placement.records_hashes = true;
   placement.round = round.number;
-  placement.source_groups = named_groups(job.source);
+  placement.source_groups = job.source.groups;
   for (const std::string& pattern : job.excludes)
     placement.excludes.push_back(
         {pattern,
@@ -128,6 +135,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   TargetChoice choice{.target = {.output = facts.place}, .link = link_of(job, facts)};
   Placement& placement = choice.target.placement;
   choice.is_real_folder = fs::is_directory(facts.found);
+  P2P_TRY(check_source_version(source.round));
   P2P_SET(choice.warning, check_place(job, facts));
   P2P_SET(placement, placement_for(job));
 
@@ -142,7 +150,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   const bool has_data = source.is_folder ? facts.leads_to_folder : fs::exists(facts.found);
   const bool is_shared = may_share_disk(facts.location, source) || facts.may_overlap_in_container;
   const bool needs_proof = (may_replace(job) || has_source_inode) && has_data && !stops_at_link;
-  if (needs_proof && is_shared && !source.disk.empty())
+  if (needs_proof && is_shared)
     choice.to_mark = source.is_folder ? facts.place : facts.absolute_place.parent_path();
   if (source.is_folder) choice.backing = facts.location.backing;
 

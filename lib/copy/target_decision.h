@@ -60,11 +60,6 @@ struct TargetChoice {
   std::vector<OpenFile> open_copies = {};   // of Round::open_files, without their hashes
 };
 
-// A source of 0.8.0 names only the groups of its setgid folders.
-inline const GroupNames& named_groups(const Seeding& source) {
-  return source.groups.empty() ? source.project_groups : source.groups;
-}
-
 // Errors: the target is one level off, of the wrong kind, or would be closed to its other users.
 Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts);
 

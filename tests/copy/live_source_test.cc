@@ -125,7 +125,6 @@ TEST_CASE_METHOD(ChangingFolder, "a single file that vanishes fails the copy") {
 
 TEST_CASE_METHOD(ChangingFolder, "an open file keeps each copy with which it does not begin") {
   const std::ofstream writer(folder / "model", std::ios::in | std::ios::out);
-  job.relays_copies = true;
   const Round round = first().round;
   REQUIRE(round.open_files.size() == 1);
 
@@ -150,8 +149,9 @@ TEST_CASE_METHOD(ChangingFolder, "an open file is found among more files than ge
   std::this_thread::sleep_for(kQuietTime + std::chrono::milliseconds(100));
   for (std::size_t i = 0; i < kMaxEarlySnapshots; ++i)
     test::write_tree(folder, {{std::to_string(i), "x"}});
-  // A coordinator of 0.8.0 gets the guard that it knows.
-  CHECK(first().round.half_saved == FileSizes{{"config", 5}});
+  const Round round = first().round;
+  REQUIRE(round.open_files.size() == 1);
+  CHECK(round.open_files[0].path == "config");
 }
 
 TEST_CASE_METHOD(ChangingFolder, "an excluded file that is being saved spares its predecessors") {

@@ -126,6 +126,21 @@ TEST_CASE("a missing target is written by each round that has files") {
       [](const Situation&, const TargetChoice& choice) { return choice.action == Action::kWrite; });
 }
 
+TEST_CASE("a round that 0.9.0 relays from a source of 0.8.0 deletes nothing") {
+  Situation given;
+  given.job.source = {.name = "run", .is_folder = true, .path = "/src", .inode = 7, .disk = "a"};
+  Round& round = given.job.source.round;
+  round = {.kind = Round::Kind::kDeletions, .spared_extensions = {".csv", ""}};
+  CHECK(decide_target(given.job, given.facts).has_value());
+
+  round.spared_extensions = {"/*/*.csv"};
+  CHECK(decide_target(given.job, given.facts).error().cause == Cause::kUnsupported);
+}
+
+TEST_CASE("a seed job has the key without which a source of 0.9.0 reports no open files") {
+  CHECK(nlohmann::json(SeedJob{"a"}).at("relays_copies") == true);
+}
+
 TEST_CASE("no file replaces a folder") {
   Situation at;
   at.job.overwrite = true;

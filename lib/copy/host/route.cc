@@ -75,7 +75,6 @@ CopyRoute::Search CopyRoute::search(const std::string& socket) {
   if (!path || !may_exist(*path)) return {std::nullopt};
 
   P2P_ASSIGN(client::Client client, client::Client::at(*path));
-  P2P_TRY(client::PrivateEngine::check(client));
   P2P_ASSIGN(auto details, client::decode_response<agent::StatusDetails>(client.full_status()));
   return {FoundAgent{std::move(client), std::move(details)}};
 }

@@ -27,7 +27,7 @@ void take_own_home() {
 
 Result<int> serve_copy(const CopyHostOptions& given) {
   CopyHostOptions options = given;
-  if (options.version < copy::kOldestProtocolVersion)
+  if (options.version < copy::kProtocolVersion)
     return too_old_error("the host of `p2p cp`", ErrorCode::kUsage);
   if (options.version > copy::kProtocolVersion)
     return usage_error(Cause::kUnsupported, "unknown version of `p2p cp`");

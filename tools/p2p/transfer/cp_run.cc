@@ -102,8 +102,8 @@ class CopyRun {
     copy::RemoteShell::Handlers handlers{
         [this, number] { coordinator_.on_activity(number, net::Loop::now()); },
         std::bind_front(&CopyRun::on_upload, this),
-        [=, this](const std::optional<copy::EarlierHost>& earlier) {
-          coordinator_.on_ready(number, net::Loop::now(), earlier);
+        [=, this] {
+          coordinator_.on_ready(number, net::Loop::now());
           stop_if_finished();
         },
         [=, this](copy::Frame frame) {
