@@ -82,8 +82,8 @@ struct FetchRequest {
   bool served = false;  // the command sends UrlSource::served on the supply channel
   std::string output;   // absolute; of an only copy that is compared
   bool tell_queued = false;
-  bool tell_times = false;         // see Handle::object_times()
-  std::optional<bool> store_only;  // it has no target, and does not read
+  bool tell_times = false;  // see Handle::object_times()
+  bool store_only = false;  // it has no target, and does not read
 
   friend void json_fields(auto& f, FetchRequest& r) {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, older, compare,

@@ -86,7 +86,7 @@ class FetchSession : public Session {
     compares_ = is_url && fetch.compare;
     if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
     if (fetch.older) older_sizes_ = *fetch.older;
-    request_.accepts_only_copy = !fetch.store_only.value_or(false);
+    request_.accepts_only_copy = !fetch.store_only;
     const bool is_only_copy =
         fetch.only_copy && request_.demand == engine::Demand::kNow && notes_.chunk_ranges.empty();
     if (!request_.detach && request_.accepts_only_copy)

@@ -47,8 +47,8 @@ Error revoked_grant(const GrantId& id);
 // The "link" of a request of the socket protocol.
 Result<Link> link_in(const nlohmann::json& request);
 // The keys of a fetch request that select data within a content.
-inline constexpr std::array kGrantedKeys = {"patience", "tell_waiting", "tell_open", "only",
-                                            "except",   "demand",       "reads",     "chunks"};
+inline constexpr std::array kGrantedKeys = {"patience", "only",  "except",
+                                            "demand",   "reads", "chunks"};
 // The request that the agent runs for a client of its grant port: the closed link of the granted
 // content, without addresses, and kGrantedKeys. kRefused without a valid grant.
 Result<nlohmann::json> granted_request(const nlohmann::json& request, const Keyring& keys);

@@ -45,7 +45,7 @@ struct ReplicateResult : RequestRow {
   bool purged = false, was_requested = false;
   std::vector<Other> other_owners = {};
   std::vector<std::string> replaced = {};  // the owners whose requests an operator has replaced
-  // For a request for all hosts, if the planner tells them. The list may have only the first.
+  // For a request for all hosts. The list may have only the first.
   std::optional<std::uint32_t> down_host_count = {};
   std::optional<std::vector<DownHost>> down_hosts = {};
   friend void json_fields(auto& f, ReplicateResult& r) {
@@ -105,7 +105,7 @@ struct ListedAgent {
   std::optional<std::uint64_t> free_bytes = {};
   bool enforces_operators = false;
   std::uint64_t max_replicas = kLegacyHostReplicas;
-  std::optional<Rates> rate_limits = {};  // unknown if the agent or planner is of version 0.8.0
+  std::optional<Rates> rate_limits = {};  // unset if the planner has no report of them
   friend void json_fields(auto& f, ListedAgent& r) {
     P2P_KEYS(kRequired, name, address, zone, version, state, problem, last_seen_seconds,
              space_bytes, used_bytes, replicas, free_bytes);

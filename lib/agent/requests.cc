@@ -35,13 +35,8 @@ Requests requests_of() {
 }  // namespace
 
 Status check_command_version(const nlohmann::json& request) {
-  // The own_requests_tag() of 0.8.0. No later agent has it, so that version always sends it.
-  constexpr std::string_view kOldestTag =
-      "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
-  if (request.value("brief", "") == kOldestTag) return {};
-
-  // Later commands always send these keys. The status is not enough: the first release asks for
-  // none.
+  // Every supported command sends these keys, and 0.8.0 lacks the first. The status is not enough:
+  // the first release asks for none.
   for (const auto& [op, key] : {std::pair("status", "version"),
                                 {"fetch", "tell_open"},
                                 {"seed", "tell_refused"},
@@ -64,9 +59,8 @@ Requests own_requests() {
                   RunningImagesRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
-  // A command of 0.8.0 does not use an agent that lacks these keys. They have no effect here.
-  requests["fetch"].insert({"gs_or_az", "tell_open", "tell_waiting"});
-  requests["replicate"].insert("has_cuts");
+  // It has no effect, but a command of 0.9.0 seeds only through an agent that lists it.
+  requests["seed"].insert("tell_uploads");
   return requests;
 }
 

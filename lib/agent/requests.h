@@ -46,7 +46,7 @@ struct ListRequest {
 struct StatusRequest {
   static constexpr const char* kOp = "status";
   std::string brief = {};
-  std::string version = {};  // of the command; 0.8.0 sends none
+  std::string version = {};  // of the command; see check_command_version()
   friend void json_fields(auto& f, StatusRequest& r) { P2P_KEYS(kHint, brief, version); }
 };
 
@@ -93,19 +93,14 @@ using UnpinRequest = PinChangeRequest<"unpin">;
 struct CopyInRequest {
   static constexpr const char* kOp = "copy_in";
   std::string id;
-  std::string owner;  // only 0.8.0 reads it, and makes an ownerless pin without
-  friend void json_fields(auto& f, CopyInRequest& r) { P2P_KEYS(kSparse, id, owner); }
+  friend void json_fields(auto& f, CopyInRequest& r) { P2P_KEYS(kSparse, id); }
 };
 
 // Commands do not check whether the agent knows it.
 struct SpaceRequest {
   static constexpr const char* kOp = "make_room";
   std::uint64_t device = 0, bytes = 0;
-  bool deletes = false;  // an update by 0.8.0, which first deletes hard links to the store
-  friend void json_fields(auto& f, SpaceRequest& r) {
-    P2P_KEYS(kRequired, device, bytes);
-    P2P_KEYS(kSparse, deletes);
-  }
+  friend void json_fields(auto& f, SpaceRequest& r) { P2P_KEYS(kRequired, device, bytes); }
 };
 
 // See LocalEngine::serve_updated(). Comes with a file that holds the manifest; see
@@ -152,8 +147,8 @@ struct SeedPathsRequest {
     if constexpr (kReadsJson<decltype(f)>) r.older.assign(older.begin(), older.end());
     json_fields(f, r.tree);
     f("transient", r.is_transient, Presence::kSparse);
-    bool is_wanted = true;  // an agent of 0.8.0 sends these events only on request
-    for (const char* key : {"tell_refused", "tell_uploads"}) f(key, is_wanted, Presence::kSparse);
+    bool is_supported = true;  // for check_command_version(), also that of 0.9.0
+    f("tell_refused", is_supported, Presence::kSparse);
   }
 };
 
@@ -319,13 +314,12 @@ struct ImageRequest {
   std::string op, image;
   std::vector<std::string> platforms;
   std::optional<Login> login;
-  std::string registry, platform;  // the latter is ignored
+  std::string registry;
   friend void json_fields(auto& f, ImageRequest& r) {
     P2P_KEYS(kHint, op);
     P2P_KEYS(kRequired, image);
     P2P_KEYS(kSparse, platforms, login);
-    r.op == "images_hold" ? f("registry", r.registry, Presence::kSparse)
-                          : f("platform", r.platform, Presence::kSparse);
+    if (r.op == "images_hold") P2P_KEYS(kSparse, registry);
   }
 };
 inline constexpr const char* kImagesFetchOp = "images_fetch";
@@ -352,7 +346,7 @@ Requests own_requests();
 // A hash of own_requests() and the version.
 const std::string& own_requests_tag();
 
-// Refuses the request of a command before version 0.8.0. May throw JSON exceptions.
+// Refuses the request of a command before version 0.9.0. May throw JSON exceptions.
 Status check_command_version(const nlohmann::json& request);
 
 // kUsage unless an agent that understands `known` would do exactly this.

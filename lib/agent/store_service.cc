@@ -114,7 +114,7 @@ Status on_gc(LocalEngine& engine, const GcRequest&, const Tell& tell) {
 }
 
 Status on_make_space(LocalEngine& engine, const SpaceRequest& request, const Tell& tell) {
-  engine.make_space_for_copy(request.device, request.bytes, request.deletes, [tell](bool fits) {
+  engine.make_space_for_copy(request.device, request.bytes, [tell](bool fits) {
     tell(nlohmann::json{{"fits", fits}});
   });
   return {};

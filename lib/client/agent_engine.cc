@@ -66,10 +66,10 @@ agent::FetchRequest request_for(const Client& client, const engine::Request& req
   return fetch;
 }
 
-// An agent of 0.8.0 sends these events and checksums only on request.
+// The added key is for agent::check_command_version(), also that of 0.9.0.
 nlohmann::json line_of(const agent::FetchRequest& fetch) {
   nlohmann::json line = fetch;
-  for (const char* key : {"tell_open", "tell_waiting", "weak_checksums"}) line[key] = true;
+  line["tell_open"] = true;
   return line;
 }
 

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/grant.h"
+#include "agent/private_service.h"
 #include "agent/read_channel.h"
 #include "agent/service.h"
 #include "agent/socket_path.h"
@@ -137,8 +138,8 @@ Status Client::read_status() {
   status.json = std::move(response);
   if (!status.brief.empty()) status.understands = agent::own_requests();
 
-  // A grant port lacks the op of 0.8.0, but its handshake tells the version.
-  const char* const mark = remote_ ? "encrypt" : agent::UpdatedRequest::kOp;
+  // The op "private" is new in 0.9.0. A grant port lacks it, but its handshake tells the version.
+  const char* const mark = remote_ ? "encrypt" : agent::PrivateTransferRequest::kOp;
   if (!status.understands || !status.understands->contains(mark)) return too_old();
   status_ = std::make_shared<const agent::AgentStatus>(std::move(status));
   return {};

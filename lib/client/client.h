@@ -68,7 +68,7 @@ class Client {
  public:
   // Asks the agent at `socket` for its status, and exchanges suspect files
   // (storage/records/suspects.h) with it. Blocks. kUnreachable if none answers there, and
-  // Cause::kUnsupported for one before version 0.8.0.
+  // Cause::kUnsupported for one before version 0.9.0.
   static Result<Client> at(const std::filesystem::path& socket);
 
   // The same for an agent's grant port (agent/grant_service.h). Retries for `timeout`, or for ever

@@ -263,16 +263,9 @@ class PrivateSeed final : public engine::SeedHandle {
 Error as_agent_failure(const Error& why) {
   if (why.side != Side::kAgent && why.side != Side::kUnknown) return why;
   const Error failure = why.on(Side::kAgent);
-  if (why.cause == Cause::kUnsupported)
-    return failure.reworded(
-        "it runs an older version of p2p; upgrade p2p on that host, and restart its agent");
   if (why.cause == Cause::kTimeout) return failure.reworded("it is not responding");
   const bool is_gone = why.cause == Cause::kConnectionLost || why.cause == Cause::kNoAgent;
   return is_gone ? failure.reworded("it has stopped") : failure;
-}
-
-Status PrivateEngine::check(const Client& agent) {
-  return agent.understands(agent::PrivateTransferRequest());
 }
 
 std::unique_ptr<engine::Handle> PrivateEngine::attempt(engine::Request request,

@@ -13,9 +13,6 @@ namespace p2p::client {
 
 class PrivateEngine : public engine::Engine {
  public:
-  // Cause::kUnsupported if the agent is too old for this.
-  static Status check(const Client& agent);
-
   // `up_limit` is for all of its contents together.
   PrivateEngine(net::Loop& loop, Client agent, std::uint64_t up_limit)
       : loop_(loop), agent_(std::move(agent)), common_{{}, random_seed(), up_limit} {}

@@ -24,11 +24,9 @@ Result<agent::QueryResult> run_query(const Client& agent, const agent::ClusterQu
     for (const nlohmann::json& row : event.at("rows")) rows.push_back(row);
     connection.send(nlohmann::json::object());
   };
-  agent::QueryRequest request = with_agent_network(agent::query_request(query), agent.status());
-  // An agent of 0.8.0 still has the figures of the last announces.
-  if (!agent.understands(request)) request.watches = false;
 
-  auto result = agent.ask(request, on_event);
+  auto result =
+      agent.ask(with_agent_network(agent::query_request(query), agent.status()), on_event);
   if (result) (*result)["rows"] = std::move(rows);
   return decode_response<agent::QueryResult>(result);
 }

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "engine/cache/entry_record.h"
-
 namespace p2p::client {
 namespace {
 
@@ -110,31 +108,13 @@ Result<nlohmann::json> list_contents_json(const Client& agent) {
   return agent.ask_for<nlohmann::json>(agent::ListRequest(), "contents");
 }
 
-bool seeds_private_entries(const Client& agent) {
-  return agent.understands({{"op", agent::SeedPathsRequest::kOp}, {"private", true}}).has_value();
-}
-
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
   return agent.ask_for<engine::Changed>(pin_request(content, change));
 }
 
 Result<engine::Changed> pin_whole(const Client& agent, const std::string& content) {
-  const agent::PinRequest request{.id = content, .whole = true};
-  const Status understood = agent.understands(request);
-  if (understood) return agent.ask_for<engine::Changed>(request);
-
-  // An agent of 0.8.0 pins whichever chunks it has stored.
-  P2P_ASSIGN(const auto rows, list_contents(agent));
-  for (const engine::ListedContent& row : rows) {
-    const bool is_target =
-        !row.source.empty() && std::ranges::count(row.owners, engine::kSeedOwner + row.source) == 0;
-    const bool is_part = row.state == "partial" && row.activity != "fetching";
-    if ((row.name == content || row.id.starts_with(content)) && (is_target || is_part))
-      return understood.error().prefixed("the store has only a part of " + row.name +
-                                         "; fetch it with --store-only --pin, since ");
-  }
-  return set_pinned(agent, content, {true});
+  return agent.ask_for<engine::Changed>(agent::PinRequest{.id = content, .whole = true});
 }
 
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content) {
@@ -158,7 +138,7 @@ Result<Link> link_of(const Client& agent, const std::string& content) {
 Result<std::unique_ptr<Connection>> start_copy_to_store(net::Loop& loop, const Client& agent,
                                                         const ContentId& id,
                                                         std::function<void(const Status&)> done) {
-  return agent.start(loop, agent::CopyInRequest{id.hex(), engine::kOperator},
+  return agent.start(loop, agent::CopyInRequest{id.hex()},
                      [done = std::move(done)](const Result<nlohmann::json>& event) {
                        if (!event) return done(as_lost_agent(event.error()));
                        if (agent::name_of_event(*event) == "done") done({});

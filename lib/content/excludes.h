@@ -21,7 +21,7 @@ struct TreeOptions {
   bool dereference = false;                // symlinks are replaced by what they lead to
   bool archive = false;                    // fills Manifest::archive
   bool cuts_at_files = false;              // fills Manifest::cuts for a folder
-  // Unset in the requests and records of 0.8.0 and before, which open them.
+  // Unset in the records of 0.8.0 and before, which open them.
   std::optional<PrivateEntries> private_entries = std::nullopt;
   bool records_excludes = false;  // fills Manifest::excludes for a folder
   bool operator==(const TreeOptions&) const = default;

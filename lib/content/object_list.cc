@@ -14,7 +14,7 @@ Digest file_key(std::uint8_t kind, std::string_view text) {
   return key;
 }
 
-// [manifest, [[key, kind, checksum, parts, modified]...], [pattern...]; [path...]]
+// [manifest, [[key, kind, checksum, parts, modified]...], [pattern...]]
 void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& list) {
   fields.bytes(manifest, kMaxManifestBytes, "manifest");
   fields.list(ids, kMaxEntries, "ids", [&](auto& id) {
@@ -29,9 +29,6 @@ void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& list) {
   });
   fields.list(list.unmatched, kMaxEntries, "patterns",
               [&](auto& pattern) { fields.bytes(pattern, SIZE_MAX, "pattern"); });
-  if (fields.has_more(1, !list.missing.empty()))
-    fields.list(list.missing, kMaxEntries, "missing",
-                [&](auto& path) { fields.bytes(path, SIZE_MAX, "path"); });
 }
 
 }  // namespace

@@ -36,9 +36,6 @@ struct ObjectList {
   std::shared_ptr<const Manifest> manifest;  // without chunk hashes
   FileIds ids;
   std::vector<std::string> unmatched = {};  // the patterns of --except that match no object
-  // Paths of objects that are listed but were not found. Only an agent of 0.8.0 goes on despite
-  // them.
-  std::vector<std::string> missing = {};
 };
 
 inline constexpr std::size_t kMaxObjectListBytes = kMaxManifestBytes + 128 * kMaxEntries;

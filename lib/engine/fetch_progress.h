@@ -43,7 +43,7 @@ struct FetchProgress {
   std::uint64_t bytes_zero = 0;         // of bytes_reused: chunks of zeros, which nobody sends
   std::uint64_t bytes_repeated = 0;     // copied from identical files; neither reused nor fetched
   std::uint64_t bytes_in_flight = 0;    // received of chunks that are not complete yet
-  // All that peers have sent, after compression. An agent of 0.8.0 does not report it.
+  // All that peers have sent, after compression. Unset if no download was needed.
   std::optional<std::uint64_t> bytes_wire = std::nullopt;
   // For how long the process should go on serving peers that need it. Not known through an agent.
   Duration courtesy = peer::kLeastCourtesy;

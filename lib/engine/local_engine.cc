@@ -537,10 +537,9 @@ StoreSpace LocalEngine::space() const { return evictor_->space(); }
 
 std::uint64_t LocalEngine::disk_bytes() const { return evictor_->disk_bytes(); }
 
-void LocalEngine::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
+void LocalEngine::make_space_for_copy(std::uint64_t device, std::uint64_t bytes,
                                       std::function<void(bool)> done) {
-  evictor_->measure(bytes,
-                    [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
+  evictor_->measure(bytes, [=, this] { done(evictor_->make_space_for_copy(device, bytes)); });
 }
 
 net::Loop& LocalEngine::loop() const { return context_->loop; }

@@ -137,7 +137,7 @@ class LocalEngine : public Engine {
   void mark_used(const std::vector<ContentId>& ids);
   void set_running(const std::vector<ContentId>& ids, bool has_pressure);
   void remove_unused(std::function<void(std::uint64_t bytes)> done);
-  void make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
+  void make_space_for_copy(std::uint64_t device, std::uint64_t bytes,
                            std::function<void(bool)> done);
 
   net::Loop& loop() const;

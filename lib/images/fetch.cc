@@ -33,7 +33,11 @@ class Job {
     image_.resolved = engine::wall_clock_seconds();
     P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, order_.image));
     if (found.is_remembered && !order_.image.digest)
-      return unconfirmed_tag_error(image_.name, "sha256:" + found.digest.hex());
+      return unreachable_error(
+          "cannot tell which image ", image_.name,
+          " names now, since its registry or planners are down. To get the one "
+          "that it named last, run: p2p images fetch ",
+          image_.name, "@sha256:", found.digest.hex());
     image_.digest = found.digest;
     image_.is_remembered = found.is_remembered;
     P2P_TRY(add_parts(found, order_.platforms, 0));

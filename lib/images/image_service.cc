@@ -86,21 +86,6 @@ agent::ImageRequest image_request(const char* op, const ImagePull& pull) {
   return request;
 }
 
-// An agent of 0.8.0 takes a remembered tag, and skips an attestation that no host has.
-Status check_pull_in_outage(const client::Client& agent, const ImagePull& request,
-                            const PulledImage& pulled) {
-  P2P_ASSIGN(ImageName name, parse_image_name(request.image));
-  if (!name.digest) return unconfirmed_tag_error(pulled.image, pulled.digest);
-
-  name.tag.clear();
-  P2P_ASSIGN(const auto images, stored_images(agent, name.to_string()));
-  const auto image = std::ranges::find(images, name.to_string(), &StoredImage::name);
-  if (image == images.end() || image->missing_attestations.empty()) return {};
-  if (!request.platforms.empty() && request.platforms != image->platforms) return {};
-  return unreachable_error("no host has the attestation of ", pulled.image,
-                           "; run the command again when its registry is up");
-}
-
 agent::Service own_hold_service(engine::LocalEngine& engine) {
   return agent::typed_service<agent::ImageRequest>(
       std::bind_front(&ImageService::hold, std::make_shared<ImageService>(engine)));
@@ -188,21 +173,10 @@ std::map<std::string, std::size_t> unmirrored_registries(const std::vector<Runni
   return counts;
 }
 
-Error unconfirmed_tag_error(const std::string& image, const std::string& digest) {
-  return unreachable_error("cannot tell which image ", image,
-                           " names now, since its registry or planners are down. To get the one "
-                           "that it named last, run: p2p images fetch ",
-                           image, "@", digest);
-}
-
 Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress) {
-  P2P_ASSIGN(nlohmann::json response,
-             agent.ask(image_request(kImagesFetchOp, request),
-                       [&](const auto& event, auto&) { on_progress(event); }));
-  if (const auto pulled = response.get<PulledImage>(); pulled.remembered)
-    P2P_TRY(check_pull_in_outage(agent, request, pulled));
-  return response;
+  return agent.ask(image_request(kImagesFetchOp, request),
+                   [&](const auto& event, auto&) { on_progress(event); });
 }
 
 std::unique_ptr<client::Call> hold_image(

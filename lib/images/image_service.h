@@ -134,9 +134,6 @@ struct PulledImage {
   }
 };
 
-// In an outage, a tag may have moved since it last named `digest`.
-Error unconfirmed_tag_error(const std::string& image, const std::string& digest);
-
 // Pulls the image through the agent's mirror, and returns a PulledImage. Blocks.
 Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress);

@@ -25,20 +25,17 @@ Requests later() {
 
 }  // namespace
 
-TEST_CASE("the agent lists the keys without effect that a command of 0.8.0 sends") {
-  const json fetch = {{"op", "fetch"}, {"gs_or_az", 1}, {"tell_open", 1}, {"tell_waiting", 1}};
-  CHECK(refusal_of(fetch, own_requests()).empty());
+TEST_CASE("the agent lists the keys without effect that a command of 0.9.0 asks for") {
   const json seed = {{"op", "seed"}, {"tell_refused", 1}, {"tell_uploads", 1}};
   CHECK(refusal_of(seed, own_requests()).empty());
 }
 
-TEST_CASE("a command before 0.8.0 is refused") {
+TEST_CASE("a command before 0.9.0 is refused") {
   const std::string tag_of_0_8 = "409fd438c0a80ecb1516c595d7c35958d50b1183d7f06389a30df8e1d421d8ab";
-  CHECK(check_command_version(StatusRequest{tag_of_0_8}).has_value());
-  CHECK(own_requests_tag() != tag_of_0_8);  // or it would ask again, without its tag
-  CHECK(check_command_version(StatusRequest{"another", "1.0.0"}).has_value());
+  CHECK(check_command_version(StatusRequest{"another", "0.9.0"}).has_value());
+  CHECK(check_command_version(SeedPathsRequest{}).has_value());
   CHECK(check_command_version(PinRequest{"id"}).has_value());
-  for (const json& old : {json(StatusRequest{}), json(StatusRequest{"another"}),
+  for (const json& old : {json(StatusRequest{}), json(StatusRequest{tag_of_0_8}),
                           json{{"op", "fetch"}}, json{{"op", "pin"}}})
     CHECK(check_command_version(old).error().cause == Cause::kUnsupported);
 }

@@ -649,22 +649,13 @@ bool Evictor::fits_with_copy(const CacheEntry& entry, std::uint64_t missing_byte
   return free_space(others, {}, {.missing_bytes = bytes, .free_bytes = free_bytes()}).has_value();
 }
 
-bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes) {
+bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes) {
   batch_bytes_ = 0;
   const auto space = disk();
   if (!space || space->device != device || bytes > space->total_bytes) return false;
   if (has_spare_disk(bytes)) return true;
   const auto victims =
       free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = free_bytes()});
-  if (!victims && deletes) {
-    // They count as pending removals, so the copy waits until they are gone.
-    for (const Kept& each : kept(View::kSizes))
-      if (!each.pinned && !each.in_use && contents_.get(each.content)->entry().is_linked) {
-        contents_.get(each.content)->edit().set_linked(false);
-        evict({each.content}, " for an update of a hard-linked copy");
-      }
-    return make_space_for_copy(device, bytes, false);
-  }
   if (!victims) {
     // The copy may now take hard links instead, but only to files that have no other name.
     for (const Kept& each : kept(View::kSizes))

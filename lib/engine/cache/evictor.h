@@ -75,9 +75,7 @@ class Evictor {
   bool fits_with_copy(const CacheEntry& entry, std::uint64_t missing_bytes, PlannedCopy copy,
                       std::uint64_t copy_bytes) const;
   // Frees space for a copy outside the cache. False if it goes to another device or cannot fit.
-  // `deletes`: the copy is about to delete files, which frees nothing while the cache has links to
-  // them.
-  bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes);
+  bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes);
   // Call it after Cache::index() of a new entry. A tick then evicts superseded versions, if
   // disk_bytes() exceeds the limit.
   void on_added();

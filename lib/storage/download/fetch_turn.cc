@@ -50,7 +50,7 @@ bool FetchTurn::Placed::is_at(const std::filesystem::path& path) const {
 
 FetchTurn::FetchTurn(const std::filesystem::path& place, const std::string& source,
                      const PartPatterns& part, const std::string& variant)
-    : turn_keys_{key_of_selection(source, {}), key_of_selection(source, part)},
+    : turn_key_(key_of_selection(source, {})),
       listener_key_(absl::StrCat("listens\n", variant, "\n", source)),
       source_key_(absl::StrCat("placed\n", variant, "\n", source)),
       selection_key_(key_of_selection(source_key_, part)) {
@@ -76,8 +76,7 @@ std::int64_t FetchTurn::locked_by_other(const std::string& key) const {
 
 std::optional<FetchTurn::Placed> FetchTurn::listen() {
   const std::int64_t tag = locked_by_other(source_key_);
-  const Placed placed{tag, locked_by_other(lacks_key_) == tag,
-                      locked_by_other(selection_key_) == tag};
+  const Placed placed{tag, locked_by_other(selection_key_) == tag};
   lock(listener_key_, tag > 0 ? 0 : 1);
   return tag > 0 ? std::optional(placed) : std::nullopt;
 }
@@ -85,12 +84,10 @@ std::optional<FetchTurn::Placed> FetchTurn::listen() {
 // A folder cannot be opened for an exclusive lock. So each takes a shared one, and then looks for
 // that of another.
 bool FetchTurn::try_take() {
-  for (const std::string& key : turn_keys_) lock(key, 1);
-  std::int64_t longest = 0;
-  for (const std::string& key : turn_keys_) longest = std::max(longest, locked_by_other(key));
-  if (longest > 0) {
-    if (longest > 1) heartbeat_ = longest;  // one byte may be the attempt of another that waits
-    for (const std::string& key : turn_keys_) lock(key, 0);
+  lock(turn_key_, 1);
+  if (const std::int64_t length = locked_by_other(turn_key_); length > 0) {
+    if (length > 1) heartbeat_ = length;  // one byte may be the attempt of another that waits
+    lock(turn_key_, 0);
     return false;
   }
   try {
@@ -125,8 +122,7 @@ void FetchTurn::send_heartbeats(const std::stop_token& stop) {
   for (std::condition_variable_any stopped; !stop.stop_requested();) {
     const auto now =
         std::chrono::floor<std::chrono::milliseconds>(std::chrono::steady_clock::now());
-    if (!is_stalled_.exchange(false))
-      for (const std::string& key : turn_keys_) lock(key, now.time_since_epoch().count());
+    if (!is_stalled_.exchange(false)) lock(turn_key_, now.time_since_epoch().count());
     stopped.wait_for(held, stop, kTurnHeartbeatInterval, [] { return false; });
   }
 }

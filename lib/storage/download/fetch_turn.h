@@ -32,7 +32,6 @@ class FetchTurn {
   // The result of a holder with the same source and variant.
   struct Placed {
     std::int64_t inode_tag;
-    bool lacks_objects;  // only 0.8.0 hands over such a result
     bool has_same_selection;
 
     // False also if this user cannot read it.
@@ -66,10 +65,7 @@ class FetchTurn {
   void send_heartbeats(const std::stop_token& stop);
 
   std::vector<std::pair<Fd, std::string>> folders_;  // with the place's name in each
-  // The source's key, and the selection's; 0.8.0 locks both.
-  const std::vector<std::string> turn_keys_;
-  const std::string listener_key_, source_key_, selection_key_,
-      lacks_key_ = "lacks\n" + source_key_;
+  const std::string turn_key_, listener_key_, source_key_, selection_key_;
   std::int64_t heartbeat_ = 0;
   std::atomic<bool> is_stalled_ = false;
   std::jthread sender_;  // the holder's own thread may hash for minutes

@@ -166,7 +166,6 @@ bool UrlCopy::is_weakly_confirmed(const Opened& file, const FileId& id, Record r
 }
 
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
-  if (!objects.missing.empty()) return missing_objects_error(objects.missing);
   objects_ = objects;
   objects_.ids = without_weak_checksums(objects.ids, weak_checksum_);
   const std::vector<Entry>& entries = objects.manifest->entries;

@@ -3,7 +3,7 @@
 // origin's checksum. The content that then arrives may have only the other files.
 //
 // Order of calls: compare(), the getters, and record(). They may come from different threads, one
-// at a time. With an agent of version 0.2, compare() is never called.
+// at a time.
 #pragma once
 
 #include <filesystem>

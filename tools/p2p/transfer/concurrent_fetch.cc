@@ -130,10 +130,6 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
     if (!placed) break;
     P2P_ASSIGN(AlreadyFetched result, look_up_place(job, options));
     const bool is_there = placed->is_at(result.path);
-    if (is_there && placed->lacks_objects)
-      return corrupt_error(
-          "the other process has not found all listed objects; run the command again with "
-          "--update");
     if (is_there && placed->has_same_selection) return std::optional(std::move(result));
     if (is_there) {
       // The record of a link's part lets any fetch add to it.

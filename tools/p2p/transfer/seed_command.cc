@@ -12,7 +12,6 @@
 #include "base/units.h"
 #include "client/store_client.h"
 #include "content/pasted_link.h"
-#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/seed/kept_hashes.h"
 #include "net/log.h"
@@ -157,26 +156,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   return local;
 }
 
-// An agent of 0.8.0 is asked without the newer keys, unless the content needs them. It then refuses
-// the request.
-Status adapt_to_earlier_agent(const client::Client& agent, engine::SeedRequest& request) {
-  if (client::seeds_private_entries(agent)) return {};
-  TreeOptions& tree = request.tree;
-  const bool has_default_cuts = std::exchange(request.keeps_id, false);
-
-  const bool may_mark = tree.private_entries != PrivateEntries::kOpen && !tree.archive;
-  if (!request.link && (may_mark || tree.records_excludes)) {
-    P2P_ASSIGN(const Walked walked, walk_paths(request.paths, {request.name, true, tree, tell}));
-    if (has_private_marks(walked.manifest) || !walked.manifest.excludes.empty()) return {};
-  }
-  tree.private_entries.reset();
-  tree.records_excludes = false;
-  if (has_default_cuts) tree.cuts_at_files = false;
-  return {};
-}
-
-Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
-                      engine::SeedRequest& request) {
+Status adapt_to_agent(const SeedOptions& options, engine::SeedRequest& request) {
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   request.is_transient =
       stays_in_foreground(options) || options.wants_copies() || options.is_release;
@@ -195,7 +175,7 @@ Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
 
   request.keeps_id = !options.is_release && options.tree_flags.chunking.empty() &&
                      options.tree_flags.private_entries != "keep";
-  return adapt_to_earlier_agent(agent, request);
+  return {};
 }
 
 Result<Seeding> seed_in_place(const SeedOptions& options,
@@ -205,7 +185,7 @@ Result<Seeding> seed_in_place(const SeedOptions& options,
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   P2P_ASSIGN(engine::SeedRequest request, seed_request(options, how));
   std::unique_ptr<engine::LocalEngine> own;
-  if (agent) P2P_TRY(adapt_to_agent(*agent, options, request));
+  if (agent) P2P_TRY(adapt_to_agent(options, request));
   if (!agent) P2P_SET(own, start_seeder(run->callee().loop, options, request));
 
   const Status seeded = run->seed(std::move(own), request,
@@ -449,7 +429,6 @@ Result<Seeding> start_seeding(SeedOptions options) {
   P2P_ASSIGN(const auto agent, agent_for_seed(options));
   if (!agent) return seed_in_own_process(options);
   if (options.wants_copies()) P2P_TRY(check_can_replicate(options, agent));
-  P2P_TRY(check_agent_can_keep(options, *agent));
   P2P_ASSIGN(const net::BandwidthLimits limits, parse_limits(options.limits));
 
   const auto earlier =

@@ -41,11 +41,6 @@ Result<std::string> series_of(const SeedOptions& options, const replica::Replica
   return replica::seed_series(geteuid(), std::move(paths), bytes_of(key));
 }
 
-Status check_knows_series(const std::optional<client::Client>& agent) {
-  const replica::ReplicateOrder order{.series = "any"};
-  return agent ? agent->understands(order) : Status();
-}
-
 Result<nlohmann::json> run_pruning(const Seeding& seeding, const replica::ReplicateOrder& seeded,
                                    std::uint64_t keep, const OnReplicaEvent& on_event) {
   // The entry of `stored` may be gone by now.
@@ -146,18 +141,12 @@ Status check_can_keep(const SeedOptions& options) {
   return {};
 }
 
-Status check_agent_can_keep(const SeedOptions& options, const client::Client& agent) {
-  if (!options.keep || check_knows_series(agent)) return {};
-  return usage_error(Cause::kUnsupported,
-                     "--keep needs an agent of this version; restart this host's agent with it");
-}
-
 Status replicate_version(const Seeding& seeding) {
   const SeedOptions& options = seeding.options;
   P2P_ASSIGN(const auto manifest, seeding.run->manifest());
   if (options.keep) P2P_TRY(check_has_data(manifest.get()));
   P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding, manifest.get()));
-  const bool has_versions = !options.piped && check_knows_series(seeding.run->agent());
+  const bool has_versions = !options.piped;
   if (has_versions) P2P_SET(order.series, series_of(options, order));
 
   CopiesProgress progress(options.json);

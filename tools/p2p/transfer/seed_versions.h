@@ -5,9 +5,8 @@
 
 namespace p2p::cli {
 
-// These two fail if --keep could not work, before anything is seeded.
+// Fails if --keep could not work, before anything is seeded.
 Status check_can_keep(const SeedOptions& options);
-Status check_agent_can_keep(const SeedOptions& options, const client::Client& agent);
 
 // Requests the copies, and waits for them. Then it withdraws the earlier versions beyond --keep, or
 // else warns of them.
