@@ -110,7 +110,6 @@ FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::s
                                    double least) {
   return add_flag_option(command, "--stall-timeout", seconds, help)
       ->formerly("--patience")
-      ->keeps_old_flag()  // units of 0.8.0 have it
       ->time(seconds_from(least))
       ->show_default();
 }

@@ -181,7 +181,7 @@ std::string plain_name(const std::string& name) {
 const FlagSpec* option_called(const CommandSpec& app, const std::string& name) {
   for (const FlagSpec& flag : app.flags) {
     if (flag.is_builtin() || flag.name == "--config") continue;
-    for (const std::string& each : {flag.name, flag.short_name, flag.old_name})
+    for (const std::string& each : {flag.name, flag.short_name})
       if (!each.empty() && plain_name(each) == plain_name(name)) return &flag;
   }
   return nullptr;
@@ -198,6 +198,13 @@ std::vector<std::string> names_in(const CommandSpec& app) {
 std::string on_next_line(std::string question) {
   if (!question.empty()) question[0] = '\n';  // it begins with a blank
   return question;
+}
+
+std::string suggest_setting(const CommandSpec& command, const std::string& name) {
+  for (const FlagSpec& flag : command.flags)
+    if (!flag.old_name.empty() && plain_name(flag.old_name) == plain_name(name))
+      return absl::StrCat("\nDid you mean '", plain_name(flag.name), "'?");
+  return on_next_line(did_you_mean(name, names_in(command)));
 }
 
 // For a command's flag that stands before the first section. Prefers the command that is running.
@@ -235,7 +242,7 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
     if (!option) option = option_called(app, name);
     if (!option) {
       std::string advice = at == &app ? section_advice(chosen, name) : "";
-      if (advice.empty()) advice = on_next_line(did_you_mean(name, names_in(*at)));
+      if (advice.empty()) advice = suggest_setting(*at, name);
       return usage_error(where, "unknown flag ", absl::StrJoin(setting.path, "."), advice);
     }
     if (!option->takes_value() && !setting.values.empty() &&
@@ -325,9 +332,16 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
   return found;
 }
 
+// Ignoring a former variable would silently change the result: without P2P_FIRST, a release would
+// go to all hosts at once.
+Status check_present_name(const VariableValue& value) {
+  if (value.name == value.present_name) return {};
+  return usage_error(value.name, " is no longer supported; rename it to ", value.present_name);
+}
+
 // Whether the flag got a value; see FlagSpec::inherits().
-bool inherit(Parser& parser, const CommandSpec& app, const ConfigFile& file, const Found& found,
-             const FlagSpec& flag) {
+Result<bool> inherit(Parser& parser, const CommandSpec& app, const ConfigFile& file,
+                     const Found& found, const FlagSpec& flag) {
   if (flag.inherited_from.empty() || own_variable(flag.command, flag)) return false;
   for (const std::string& command : flag.inherited_from) {
     const auto setting = found.find(app.find_subcommand(command)->find_flag(flag.name));
@@ -336,6 +350,7 @@ bool inherit(Parser& parser, const CommandSpec& app, const ConfigFile& file, con
       place = file.line(setting->second.line);
       give(parser, flag, setting->second);
     } else if (const auto value = own_variable(command, flag)) {
+      P2P_TRY(check_present_name(*value));
       place = value->name;
       parser.add_value(flag, value->text);
     } else {
@@ -361,8 +376,8 @@ std::string given_value(const Parser& typed, const Parser& filled, const Chain& 
   return "";
 }
 
-void fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& unset,
-                           const GivenFlags& given, const FlagChecks& checks) {
+Status fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& unset,
+                             const GivenFlags& given, const FlagChecks& checks) {
   for (int dependency = 0; dependency < kDependencies; ++dependency)
     for (const FlagSpec* flag : unset) {
       const std::string& command = flag->command;
@@ -377,10 +392,12 @@ void fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& u
         last_read.warnings.push_back(absl::StrCat(value->name, " is ignored: ", unrelated));
         continue;
       }
+      P2P_TRY(check_present_name(*value));
       parser.add_value(*flag, value->text);
       last_read.places[flag->name] = value->name;
       if (value->is_shared) last_read.host_wide.insert(flag->name);
     }
+  return {};
 }
 
 // Rejects an empty path, which would silently leave the cluster open. Replaces a key's text by the
@@ -466,11 +483,14 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   std::vector<const FlagSpec*> unset = unset_flags(typed, chosen);
   last_read.config_file = file.path;
   P2P_ASSIGN(const Found found, fill_from_file(parser, file, chosen, unset));
-  std::erase_if(unset, [&](const auto* flag) { return inherit(parser, app, file, found, *flag); });
+  for (const FlagSpec* flag : std::exchange(unset, {})) {
+    P2P_ASSIGN(const bool is_inherited, inherit(parser, app, file, found, *flag));
+    if (!is_inherited) unset.push_back(flag);
+  }
   const GivenFlags given = [&](const std::string& name) {
     return given_value(typed, parser, chosen, name);
   };
-  fill_from_environment(parser, unset, given, checks);
+  P2P_TRY(fill_from_environment(parser, unset, given, checks));
   last_read.prints_json = has_json_flag(typed, parser, chosen);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
     return usage_error(with_origin(value_error(parser, chosen, second.text).message));

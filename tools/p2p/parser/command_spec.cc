@@ -74,12 +74,6 @@ std::vector<std::string> FlagSpec::names() const {
   return short_name.empty() ? std::vector{name} : std::vector{short_name, name};
 }
 
-std::vector<std::string> FlagSpec::accepted_names() const {
-  std::vector<std::string> all = names();
-  if (accepts_old_name) all.push_back(old_name);
-  return all;
-}
-
 std::vector<std::string> FlagSpec::choice_names() const {
   return transformed(choices, [](const Choice& choice) { return std::string(choice.name); });
 }
@@ -128,8 +122,7 @@ FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
 
 const FlagSpec* CommandSpec::find_flag(std::string_view flag_name) const {
   for (const FlagSpec& flag : flags)
-    if (flag.name == flag_name || (flag.accepts_old_name && flag.old_name == flag_name))
-      return &flag;
+    if (flag.name == flag_name) return &flag;
   return nullptr;
 }
 

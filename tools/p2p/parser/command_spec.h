@@ -59,10 +59,9 @@ struct FlagSpec {
   FlagSpec* envname(std::string_view text) { return set(variable, text); }
   // Derives the variable from the name: --chunk-size is P2P_CHUNK_SIZE.
   FlagSpec* from_environment();
-  // The flag's earlier name still works in files and variables. On the command line it is an error
-  // that names this flag, unless keeps_old_flag() follows.
+  // The flag's former name is an error that names this flag: on the command line, in a file, and as
+  // a variable.
   FlagSpec* formerly(std::string_view old) { return set(old_name, old); }
-  FlagSpec* keeps_old_flag() { return set(accepts_old_name, true); }
   // Unless the flag is set for its own command, it takes the setting of that command: its section
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
   FlagSpec* inherits(std::string_view other_command);
@@ -90,9 +89,8 @@ struct FlagSpec {
   bool takes_value() const;
   bool repeats() const;
   ValueKind value_kind() const;
-  std::vector<std::string> names() const;           // "-o", "--output"; or an argument's name
-  std::vector<std::string> accepted_names() const;  // those, and an old flag that is kept
-  std::vector<std::string> choice_names() const;    // all possible values; empty: any are
+  std::vector<std::string> names() const;         // "-o", "--output"; or an argument's name
+  std::vector<std::string> choice_names() const;  // all possible values; empty: any are
   std::string value_name() const;  // stands for its value, like FILE; empty: it takes none
 
   std::string command;     // "seed"; empty for a global flag
@@ -102,7 +100,7 @@ struct FlagSpec {
   std::string help, variable, placeholder, default_text;
   std::vector<std::string> inherited_from;  // in order of precedence
   FlagGroup in_group = FlagGroup::kCommon;
-  bool is_frequent = false, accepts_old_name = false;
+  bool is_frequent = false;
   Target target;
   Validator validator;
   std::vector<Choice> choices;
@@ -152,7 +150,7 @@ struct CommandSpec {
   // Leaves the command out of --help, manual pages and completions.
   void hidden() { is_hidden = true; }
 
-  // Null if there is none. A flag is also found by its old name.
+  // Null if there is none.
   const FlagSpec* find_flag(std::string_view flag_name) const;
   const CommandSpec* find_subcommand(std::string_view command_name) const;
 

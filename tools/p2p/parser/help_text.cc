@@ -100,7 +100,6 @@ void write_parameter(HelpWriter& writer, const FlagSpec& parameter) {
   Words notes;
   if (has_name && parameter.repeats()) notes.emplace_back("[repeatable]");
   if (!parameter.default_text.empty()) notes.push_back("[default: " + parameter.default_text + "]");
-  if (parameter.accepts_old_name) notes.push_back("[old name: " + parameter.old_name + "]");
   if (!parameter.variable.empty()) notes.push_back("[env: " + parameter.variable + "]");
   writer.entry(std::move(head), kFlagTextColumn, parameter.help, notes);
 }

@@ -49,7 +49,7 @@ struct OptionMaker {
 };
 
 CLI::Option* make_option(CLI::App& app, const FlagSpec& flag, std::string& last_text) {
-  std::string names = absl::StrJoin(flag.accepted_names(), ",");
+  std::string names = absl::StrJoin(flag.names(), ",");
   CLI::Option* option = std::visit(OptionMaker{app, flag, std::move(names)}, flag.target);
   option->required(flag.is_required);
   const auto validate = [&flag, &last_text](std::string& text) {

@@ -46,7 +46,7 @@ std::size_t distance(const std::string& a, const std::string& b) {
 std::vector<std::string> flags_of(const CommandSpec& command) {
   std::vector<std::string> flags;
   for (const FlagSpec& flag : command.named_flags())
-    std::ranges::copy(flag.accepted_names(), std::back_inserter(flags));
+    std::ranges::copy(flag.names(), std::back_inserter(flags));
   return flags;
 }
 

@@ -100,7 +100,8 @@ std::optional<VariableValue> own_variable(const std::string& command, const Flag
   if (command.empty() || flag.variable.empty()) return std::nullopt;
   for (const std::string& shared : shared_names(flag)) {
     const std::string name = own_name(command, shared);
-    if (std::string value = variable(name); !value.empty()) return VariableValue{name, value};
+    if (std::string value = variable(name); !value.empty())
+      return VariableValue{name, value, own_name(command, flag.variable)};
   }
   return std::nullopt;
 }
@@ -111,7 +112,7 @@ std::optional<VariableValue> value_of_variable(const std::string& command, const
   for (const std::string& name : shared_names(flag))
     if (std::string value = variable(name);
         !value.empty() && makes_sense(command, flag.name, value, given))
-      return VariableValue{name, std::move(value), true};
+      return VariableValue{name, std::move(value), flag.variable, true};
   return std::nullopt;
 }
 

@@ -24,11 +24,12 @@ std::string own_name(const std::string& command, const std::string& shared);
 
 struct VariableValue {
   std::string name, text;
-  bool is_shared = false;  // by all commands
+  std::string present_name;  // differs from `name` if that is a former one
+  bool is_shared = false;    // by all commands
 };
 
 // The first that is set of the flag's variables for this command alone. The variable with the
-// flag's present name overrides the one with its old name.
+// flag's present name overrides the one with its former name.
 std::optional<VariableValue> own_variable(const std::string& command, const FlagSpec& flag);
 
 // The value of a flag of the command by now. Empty if it has none, or is switched off.

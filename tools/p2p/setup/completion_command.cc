@@ -101,8 +101,7 @@ std::string bash_script(const CommandSpec& program) {
     for (const FlagSpec& flag : flags_at(*command, program)) {
       std::ranges::copy(flag.names(), std::back_inserter(flags));
       if (!flag.takes_value()) continue;
-      // A flag's old name is not offered, but its value must not be taken for an argument.
-      for (const std::string& name : flag.accepted_names())
+      for (const std::string& name : flag.names())
         values.push_back(absl::StrCat("[", name, "]=", shell_quoted(bash_value(flag))));
     }
     for (const FlagSpec& argument : command->arguments())
@@ -160,11 +159,6 @@ std::string zsh_flag(const FlagSpec& flag) {
                     shell_quoted(absl::StrCat(once, name, joint, "[", zsh_escaped(flag.help), "]",
                                               !flag.takes_value() ? "" : zsh_value(flag))));
   }
-  // With '!' zsh recognises a flag and does not offer it.
-  if (flag.accepts_old_name)
-    absl::StrAppend(
-        &lines, " \\\n    ",
-        shell_quoted("!" + flag.old_name + (!flag.takes_value() ? "" : "=" + zsh_value(flag))));
   return lines;
 }
 
@@ -301,7 +295,7 @@ std::string fish_script(const CommandSpec& program) {
   for (const CommandSpec* command : program.all_commands())
     for (const FlagSpec& flag : command->named_flags())
       if (flag.takes_value())
-        for (const std::string& name : flag.accepted_names()) takes_value.insert(name);
+        for (const std::string& name : flag.names()) takes_value.insert(name);
   std::string script = absl::StrCat(kFishHead, absl::StrJoin(takes_value, " "), kFishTail);
   for (const CommandSpec* command : program.all_commands())
     script += fish_command(*command, program);

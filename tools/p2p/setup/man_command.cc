@@ -133,8 +133,6 @@ std::string parameter_text(const FlagSpec& parameter) {
   if (parameter.repeats() && !parameter.is_positional()) text += "\nMay be repeated.";
   if (!parameter.default_text.empty())
     absl::StrAppend(&text, "\nDefault: ", bold(parameter.default_text), ".");
-  if (parameter.accepts_old_name)
-    absl::StrAppend(&text, "\nIts old name ", bold(parameter.old_name), " works too.");
   return text;
 }
 
