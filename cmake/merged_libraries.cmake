@@ -1,12 +1,15 @@
-# For `./dev demo`, which builds once and needs only the program. Libraries use many of the same templates, and each
-# translation unit instantiates and compiles those again.
-option(P2P_MERGE "compile several libraries as one translation unit; only the program can be linked then" OFF)
+# For `./dev demo` and `./dev test`, which build once. Libraries use many of the same templates, and each translation unit
+# instantiates and compiles those again.
+option(P2P_MERGE "compile several libraries as one translation unit; only the program and the short tests can be linked then" OFF)
 
 # There are four such units, and the compiler takes over 4 GiB for each.
 if(P2P_MERGE AND mib_per_core LESS 5500 AND memory_mib LESS 22000)
   message(STATUS "Compiling the libraries one by one, which needs less memory")
   set(P2P_MERGE OFF)
 endif()
+
+# A test or simulator links this beside its libraries, to get the code that was moved out of them. It is empty without P2P_MERGE.
+add_library(p2p_merged INTERFACE)
 
 # p2p_merge(NAME TARGET...): moves the unity sources of these targets into one translation unit of the program.
 # Each target must have a C++ namespace of its own, so that names in anonymous namespaces cannot clash.
@@ -34,4 +37,8 @@ function(p2p_merge name)
 
   p2p_unity(${name})
   target_link_libraries(p2p PRIVATE ${name})
+  if(NOT p2p IN_LIST ARGN) # that unit has main()
+    target_sources(p2p_merged INTERFACE $<TARGET_OBJECTS:${name}>)
+    target_link_libraries(p2p_merged INTERFACE ${ARGN})
+  endif()
 endfunction()

@@ -8,7 +8,7 @@ include(Catch)
 include(unity.cmake)
 include(released/releases.cmake)
 # The code under test is compiled as it is shipped. The tests themselves are compiled for a short build.
-add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0>)
+add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0> $<$<CONFIG:Demo>:-O0>)
 add_compile_definitions(CATCH_CONFIG_FAST_COMPILE)
 include(CheckLinkerFlag)
 check_linker_flag(CXX -fuse-ld=gold has_gold)
@@ -16,7 +16,7 @@ if(has_gold AND NOT P2P_SANITIZE)
   add_link_options(-fuse-ld=gold) # links in half the time
 endif()
 add_library(catch_main STATIC support/catch_main.cc)
-target_link_libraries(catch_main PUBLIC Catch2::Catch2 PRIVATE p2p_crypto)
+target_link_libraries(catch_main PUBLIC Catch2::Catch2 PRIVATE p2p_crypto INTERFACE p2p_merged)
 # A test name that ctest mangles, such as one with a semicolon, must fail and not pass without running.
 if(Catch2_VERSION VERSION_LESS 3)
   set(P2P_CATCH_OPTIONS EXTRA_ARGS --warn NoTests)
@@ -40,8 +40,14 @@ if(P2P_SANITIZE)
   set(P2P_PYTHON_TIMEOUT 3600)
 endif()
 
-# Two labels choose what runs. `./dev test quick` leaves out `slow`, and `./dev test` leaves out `extended`.
-# `./dev test` has seven slots for each core, since most entries wait. An entry that computes takes four.
+# Two labels choose what runs. `./dev test` runs `short`, and CI leaves out `extended`.
+# A short test needs only the demo's packages, and the programs of this target.
+add_custom_target(short_test_programs)
+set(P2P_SHORT_TESTS crypto gossip peer tracker)
+list(TRANSFORM P2P_SHORT_TESTS APPEND _tests OUTPUT_VARIABLE programs)
+add_dependencies(short_test_programs p2p p2p-sim ${programs})
+
+# `./dev` has seven slots for each core, since most entries wait. An entry that computes takes four.
 set(P2P_CORE 4)
 set(P2P_WAITING_TESTS agent client doctor engine http images net node origin os redis)
 
@@ -51,8 +57,12 @@ function(p2p_discover_tests name)
   if(name IN_LIST P2P_WAITING_TESTS)
     set(processors 1)
   endif()
+  set(label unit)
+  if(name IN_LIST P2P_SHORT_TESTS)
+    set(label short)
+  endif()
   catch_discover_tests(${name}_tests TEST_PREFIX "${name}: " ${P2P_CATCH_OPTIONS}
-                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77 PROCESSORS ${processors})
+                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77 PROCESSORS ${processors} LABELS ${label})
 endfunction()
 
 # p2p_python_test(NAME TESTS [PROPERTY VALUE]...): TESTS is a unittest file or MODULE.CLASS, relative to this folder.
@@ -76,7 +86,6 @@ function(p2p_test room)
   p2p_discover_tests(${room})
 endfunction()
 
-# `./dev test` may run these before the unit tests are known. They come first, so that their numbers do not change.
 add_subdirectory(e2e)
 add_subdirectory(chaos)
 add_subdirectory(differential)
@@ -112,7 +121,8 @@ add_subdirectory(fuzz)
 add_subdirectory(rules)
 add_subdirectory(protocol)
 add_subdirectory(released)
-p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests release_tests replica_tests
+# The first target is built for any of the others, so it is one of the short tests.
+p2p_common_headers(crypto_tests base_tests os_tests content_tests storage_tests release_tests replica_tests
                    tracker_tests gossip_tests peer_tests net_tests http_tests
                    redis_tests origin_tests mount_tests node_tests engine_tests agent_tests client_tests images_tests tools_tests sim_tests
                    images_setup_tests doctor_tests copy_tests kube_tests ALSO <catch2/catch.hpp>)

@@ -2,7 +2,7 @@
 function(add_differential_test name)
   add_test(NAME "differential: ${name}"
            COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> ${ARGN})
-  set_tests_properties("differential: ${name}" PROPERTIES LABELS "differential;slow" COST 100 TIMEOUT 2400 SKIP_RETURN_CODE 77)
+  set_tests_properties("differential: ${name}" PROPERTIES LABELS differential COST 100 TIMEOUT 2400 SKIP_RETURN_CODE 77)
 endfunction()
 
 add_differential_test(registries --clients ctr podman skopeo skopeo-tags --seeds 6 12 14 30 31 76 177)

@@ -66,7 +66,6 @@ set(topics
   transfer/repeats
   transfer/second_run
   transfer/stream
-  transfer/swarm
   troubleshooting/exit_code
   upgrade/old_names
   upgrade/rolling
@@ -75,14 +74,15 @@ if(NOT P2P_SANITIZE AND NOT P2P_STATIC_FAILURES)
   list(APPEND topics installation/package installation/portability) # of the binary that is shipped
 endif()
 
-# For `./dev test quick`: these start no daemon, or do the main job.
-set(quick docs help version content "manual Pages" "manual Files" "engine Commands" "state_files Table")
+# For `./dev test`: the main jobs, and the guarantees whose loss would cost most. Each takes seconds.
+set(short content "swarm Swarms" "swarm Resume" "swarm Liars" exit_code url keys "engine Commands" "cp Targets" "applications Hooks"
+    "targets Deletes" "private Routes" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
 
 # `tests` is a file or MODULE.CLASS. By their cost they start before the short tests.
 function(add_e2e_test name tests)
   set(labels e2e)
-  if(NOT name IN_LIST quick)
-    list(APPEND labels slow)
+  if(name IN_LIST short)
+    list(APPEND labels short)
   endif()
   p2p_python_test("e2e: ${name}" ${tests} COST 100)
   set_property(TEST "e2e: ${name}" PROPERTY LABELS ${labels})
@@ -181,6 +181,7 @@ add_e2e_classes(transfer/crowd Closed ClosedAgents KilledSeeder FrozenSeeder Few
 add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Options)
 add_e2e_classes(transfer/older_version Seeds Shapes Fleets Faults SmallChanges BesideLastRelease)
 add_e2e_classes(transfer/real_sizes SystemCalls Connections LargeManifest)
+add_e2e_classes(transfer/swarm Swarms Resume Liars)
 add_e2e_classes(troubleshooting/doctor Healthy Broken Sources Bottlenecks Firewall BesideLastRelease)
 add_e2e_classes(upgrade/released Peers Agents Names)
 add_e2e_classes(upgrade/too_old Roles FirstRelease Cluster)
@@ -193,7 +194,7 @@ add_library(cluster_disk MODULE support/cluster_disk.cc)
 add_library(loop_watch MODULE support/loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk cluster_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
-# `./dev test` builds these first, and starts the tests that need nothing else.
+# All that the Python tests need, as in `TARGETS=end_to_end_programs ./dev tsan -L e2e`.
 add_custom_target(end_to_end_programs)
 add_dependencies(end_to_end_programs p2p slow_disk cluster_disk loop_watch)
 

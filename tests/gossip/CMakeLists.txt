@@ -6,7 +6,7 @@ add_dependencies(gossip_tests p2p-cluster-sim)
 
 add_test(NAME "gossip: 20 random clusters in chaos come to rest"
          COMMAND p2p-cluster-sim chaos --members 40 --runs 20 --fresh-seed)
-set_tests_properties("gossip: 20 random clusters in chaos come to rest" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
+set_tests_properties("gossip: 20 random clusters in chaos come to rest" PROPERTIES LABELS "sim;short" TIMEOUT ${P2P_TEST_TIMEOUT})
 
 # Nothing arrives: that is reported, and told by the exit status.
 add_test(NAME "gossip: a cluster that is cut off is reported as broken"

@@ -25,6 +25,8 @@ class Scratch(unittest.TestCase):
         self.write("dev", DEV.read_text())
         self.write(RELEASES, "1cb07e5 0.1.0\n")
         self.write("build/release/compile_commands.json", "[]")
+        self.write("build/demo/build.ninja", "")
+        self.write("tools/demo.sh", "").chmod(0o755)
 
     def write(self, name, text):
         path = self.root / name
@@ -56,26 +58,29 @@ class Packages(Scratch):
         return words & LARGE
 
     def test_without_a_terminal_all_is_installed(self):
-        self.assertEqual(self.installed("test"), LARGE)
+        self.assertEqual(self.installed("test", "all"), LARGE)
         self.assertEqual(self.installed("prepare"), LARGE)
 
     def test_a_yes_installs_them(self):
-        self.assertEqual(self.installed("test", typed="y\n"), LARGE)
+        self.assertEqual(self.installed("test", "all", typed="y\n"), LARGE)
         self.assertRegex(self.shown, "chromium.*docker.*podman.*prometheus")
 
     def test_a_no_is_remembered(self):
-        self.assertEqual(self.installed("test", typed="n\n"), set())
+        self.assertEqual(self.installed("test", "all", typed="n\n"), set())
         self.assertEqual(self.installed("test", "all", typed="y\n"), set())
         self.assertNotIn("[y/N]", self.shown)
         self.assertIn("To be asked again", self.shown)
-        self.assertEqual(self.installed("test"), set())
+        self.assertEqual(self.installed("test", "all"), set())
 
     def test_it_asks_also_if_the_output_goes_to_a_log(self):
-        self.assertEqual(self.installed("test", typed="n\n", logged=True), set())
+        self.assertEqual(self.installed("test", "all", typed="n\n", logged=True), set())
         self.assertRegex(self.shown, "Install .*docker")
 
-    def test_the_quick_tests_need_none(self):
-        self.assertEqual(self.installed("test", "quick"), set())
+    def test_the_short_tests_ask_nothing_and_install_what_the_demo_does(self):
+        demo, test = (re.findall(r"apt-get .* install .*", self.dev(command, typed="")) for command in ("demo", "test"))
+        self.assertEqual(test, demo)
+        self.assertNotIn("[y/N]", self.shown)
+        self.assertEqual(self.installed("test"), set())
 
 
 class Selection(Scratch):
@@ -85,38 +90,36 @@ class Selection(Scratch):
 
     def test_a_mistyped_argument_is_refused(self):
         self.write("tests/net/CMakeLists.txt", "p2p_test(net a_test.cc)")
-        for arguments in ("unit nett", "unit net -R x", "unit net x y", "quick -LE sim", "--quick", "quik"):
+        for arguments in ("unit nett", "unit net -R x", "unit net x y", "quick", "--quick", "quik"):
             self.assertNotIn("--test-dir", self.dev("test", *arguments.split(), code=1))
 
 
-class FirstRun(Scratch):
+class Builds(Scratch):
     def steps(self, *arguments, code=0):
-        return re.findall(r"^(?:cmake --build|ctest --test-dir) \S+ --parallel \d+(?: --output\S+ \S+)? ?(.*)", self.dev(*arguments, code=code), re.M)
+        calls = re.sub(r" (--parallel \d+|--output-junit \S+|--output-on-failure|--no-tests=error|--progress)", "", self.dev(*arguments, code=code))
+        return re.findall(r"^(?:cmake --build|ctest --test-dir) (.*)", calls, re.M)
 
-    def test_two_runs_share_all_tests(self):
-        first, *together, last = self.steps("test")
-        self.assertEqual(first, "--target end_to_end_programs")
-        self.assertCountEqual(together, ["", last.replace(" -E ", " -R ")])
+    def test_the_short_tests_share_the_build_of_the_demo(self):
+        self.assertEqual(self.steps("demo"), ["build/demo --target p2p"])
+        self.assertEqual(self.steps("test"), ["build/demo --target short_test_programs", "build/demo -L ^short$"])
+        self.assertNotIn("cmake -S", self.log.read_text())
 
-    def test_a_failure_of_the_first_run_is_kept(self):
-        failed = self.write("build/release/Testing/Temporary/LastTestsFailed.log", "")
-        self.write("bin/ctest", f'#!/bin/sh\ncase "$*" in *" -R "*) echo 1:early >{failed}; exit 8 ;; esac\n')
+    def test_the_short_tests_use_an_existing_optimised_build(self):
+        self.write("build/release/bin/p2p", "").chmod(0o755)
+        self.assertEqual(self.steps("test"), ["build/release --target short_test_programs", "build/release -L ^short$"])
+
+    def test_a_failed_short_test_fails_the_command(self):
+        self.write("bin/ctest", "#!/bin/sh\nexit 8\n")
         self.dev("test", code=8)
-        self.assertEqual(failed.read_text(), "1:early\n")
+        self.assertIn("./dev test all", self.shown.splitlines()[-2])
 
-    def test_a_unit_test_that_does_not_compile_fails_the_command(self):
-        self.write("bin/cmake", '#!/bin/sh\ncase "$*" in --build*--target* | -S*) ;; *) echo no such member; exit 1 ;; esac\n')
-        self.dev("test", code=1)
-        self.assertIn("no such member", self.shown)
+    def test_other_selections_use_the_optimised_build(self):
+        self.assertEqual(self.steps("test", "-R", "x"), ["build/release", "build/release -R x"])
+        self.assertEqual(self.steps("test", "all"), ["build/release --target all labs", "build/release"])
 
     def test_a_failed_installation_fails_the_command(self):
         self.write("bin/sudo", '#!/bin/sh\ncase "$*" in *podman*) exit 100 ;; tee*) cat >/dev/null ;; esac\n')
-        self.assertEqual(self.steps("test", code=1), ["--target end_to_end_programs"])
-
-    def test_later_runs_and_selections_are_not_split(self):
-        self.assertEqual(self.steps("test", "-R", "x")[1:], ["", "-R x"])
-        self.write("build/release/bin/base_tests", "")
-        self.assertEqual(self.steps("test")[1:], ["", "-LE ^extended$"])
+        self.assertEqual(self.steps("test", "all", code=1), ["build/release --target all labs"])
 
 
 class Lint(Scratch):

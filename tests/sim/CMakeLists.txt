@@ -9,8 +9,8 @@ add_dependencies(sim_tests p2p-sim)
 
 add_test(NAME "sim: 50 random scenarios with faults complete" COMMAND p2p-sim --random 50 --fresh-seed)
 add_test(NAME "sim: 150 further scenarios complete" COMMAND p2p-sim --random 150 --fresh-seed)
-set_tests_properties("sim: 50 random scenarios with faults complete" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT} COST 10)
-set_tests_properties("sim: 150 further scenarios complete" PROPERTIES LABELS "sim;slow;extended" TIMEOUT ${P2P_TEST_TIMEOUT})
+set_tests_properties("sim: 50 random scenarios with faults complete" PROPERTIES LABELS "sim;short" TIMEOUT ${P2P_TEST_TIMEOUT} COST 10)
+set_tests_properties("sim: 150 further scenarios complete" PROPERTIES LABELS "sim;extended" TIMEOUT ${P2P_TEST_TIMEOUT})
 
 # The lab and the simulator read the same files.
 file(GLOB scenarios CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/lab/scenarios/*.toml)

@@ -1,5 +1,6 @@
-"""CTest shows a skip as a skip, a skip hides no failure, and the summary has the reasons."""
+"""CTest shows a skip as a skip, a skip hides no failure, and the summary has the reasons and the counts."""
 
+import collections
 import os
 import pathlib
 import re
@@ -32,10 +33,16 @@ class Skips(unittest.TestCase):
             pathlib.Path(folder, "samples.py").write_text(PYTHON_SAMPLES)
             pathlib.Path(folder, "CTestTestfile.cmake").write_text("".join(
                 f"add_test({name} {command}{name})\nset_tests_properties({name} PROPERTIES SKIP_RETURN_CODE 77)\n" for name in outcomes))
-            output = subprocess.run(["ctest"], cwd=folder, env={**os.environ, "PYTHONPATH": folder}, capture_output=True, text=True).stdout
+            output = subprocess.run(["ctest", "--output-junit", "Testing/Temporary/results.xml"], cwd=folder,
+                                    env={**os.environ, "PYTHONPATH": folder}, capture_output=True, text=True).stdout
             self.assertEqual(dict(re.findall(r"Test +#\d+: (\w+) [.* ]+(\w+)", output)), outcomes)
             printed = subprocess.check_output([sys.executable, HERE / "skip_summary.py", folder], text=True)
             self.assertEqual(" ".join(printed.split()), summary)
+
+            counts = collections.Counter(outcomes.values())
+            printed = subprocess.check_output([sys.executable, HERE / "count_summary.py", folder], text=True)
+            self.assertEqual(printed.splitlines()[-1],
+                             f"Tests: {counts['Passed']} passed, {counts['Skipped']} skipped in whole or in part, {counts['Failed']} failed")
 
     def test_catch(self):
         self.check(f'"{os.environ["P2P_SKIP_SAMPLES"]}" ',

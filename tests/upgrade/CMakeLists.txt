@@ -1,13 +1,13 @@
 p2p_python_test("upgrade: scripts and verdicts" verdicts_test.py LABELS upgrade)
 p2p_python_test("upgrade: the released chart" charts_test.py)
-set_tests_properties("upgrade: the released chart" PROPERTIES LABELS "upgrade;slow;extended" TIMEOUT 900 PROCESSORS ${P2P_CORE})
+set_tests_properties("upgrade: the released chart" PROPERTIES LABELS "upgrade;extended" TIMEOUT 900 PROCESSORS ${P2P_CORE})
 
 # The host's agent runs under libfaketime, which cannot be loaded before a sanitizer's runtime.
 if(NOT P2P_SANITIZE)
   function(add_upgrade_test name labels)
     add_test(NAME "upgrade: ${name}"
              COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> --jobs 16 --seeds ${ARGN})
-    set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;slow;${labels}" TIMEOUT 2400 SKIP_RETURN_CODE 77
+    set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;${labels}" TIMEOUT 2400 SKIP_RETURN_CODE 77
                          PROCESSORS ${P2P_CORE} COST 100)
   endfunction()
 

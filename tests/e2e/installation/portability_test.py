@@ -19,7 +19,7 @@ class Glibc(Builds, Copies):
     def oldest(self):
         """A copy of the binary that loads the old libraries, also after `cp` has sent it."""
         if not (OLD_GLIBC.exists() and OLD_LIBCURL.exists() and shutil.which("patchelf")):
-            self.skipTest("this needs glibc 2.28, libcurl 7.61 and patchelf; ./dev test installs them, the first two by micromamba")
+            self.skipTest("this needs glibc 2.28, libcurl 7.61 and patchelf; ./dev test all installs them, the first two by micromamba")
         run("strip", BINARY, "-o", self.folder / "p2p")
         run("patchelf", "--set-interpreter", OLD_GLIBC / "ld-2.28.so", "--force-rpath", "--set-rpath", f"{OLD_GLIBC}:{OLD_LIBCURL}",
             self.folder / "p2p")

@@ -58,7 +58,7 @@ NOTHING = {"zoneLabel": "", "trustNodeCertificates": False, "mirror": {"enabled"
 
 def needs(*programs):
     missing = [name for name in programs if not shutil.which(name, path=PATH)]
-    return unittest.skipIf(missing, f"there is no {' and no '.join(missing)} here (./dev test installs helm by micromamba, others by apt)")
+    return unittest.skipIf(missing, f"there is no {' and no '.join(missing)} here (./dev test all installs helm by micromamba, others by apt)")
 
 
 def manifest(name):

@@ -12,7 +12,7 @@ A power cut loses the guest's page cache, but does not model a disk's own cache.
 The first run builds an image from apt's Debian mirror, and keeps it in build/lab/guest. Without KVM, on two busy cores, that takes 2 minutes,
 and the default steps about 10. Each run leaves its commands and their output in build/lab/guest-logs.
 
-This lab is not part of `./dev test` or `./dev lab all`.
+This lab is not part of `./dev test all` or `./dev lab all`.
 Needs root on x86-64. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
 """
 
