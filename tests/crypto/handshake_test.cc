@@ -225,12 +225,12 @@ TEST_CASE("each side tells the other its abilities, also those that have no name
   CHECK(pair.responder.take_session().abilities == a.abilities);
 }
 
-TEST_CASE("a responder before 0.8.0 is refused, and an initiator is known as such") {
+TEST_CASE("a responder before 0.9.0 is refused, and an initiator is known as such") {
   Random random(kSeed);
   const Secret psk = random_secret(random);
   const HandshakeConfig now = config_with(random, psk);
   HandshakeConfig old = config_with(random, psk);
-  old.abilities = Abilities::up_to(GENERATE(0, 12));
+  old.abilities = Abilities::up_to(GENERATE(0, 13));
 
   Handshake dialling(Handshake::Role::kInitiator, now), answering(Handshake::Role::kResponder, old);
   REQUIRE(answering.on_bytes(dialling.take_output()).has_value());

@@ -274,11 +274,11 @@ TEST_CASE("elements that a later version adds are passed over, in packets and in
   }
 }
 
-TEST_CASE("a number is one to which 0.8.0 sends a Proof") {
+TEST_CASE("a request number is never 0, and always has the same length") {
   for (const std::uint32_t random : {0u, 1u, 0x3fffffffu, 0x80000000u, ~0u}) {
-    const std::uint32_t number = number_of_skipper(random);
-    REQUIRE((number != 0 && number < 0x80000000u));
-    // As long as those of the first version, of which the lengths of answers depend.
+    const std::uint32_t number = request_number(random);
+    REQUIRE(number != 0);
+    // The lengths of responses depend on it.
     REQUIRE(encoded_bytes(Proof{number}) == encoded_bytes(Proof{random | 0x80000000u}));
   }
 }

@@ -212,7 +212,7 @@ TEST_CASE("who pings shows that it is there by the challenge of the answer") {
   one.hear(other.sender(), other.ping());
   const auto acks = one.sent_to<Ack>(other.endpoint);
   REQUIRE(acks.size() == 1);
-  REQUIRE(acks[0].challenge == number_of_skipper(acks[0].challenge));
+  REQUIRE(acks[0].challenge == request_number(acks[0].challenge));
   REQUIRE_FALSE(one.find(other.id)->proven);
   one.hear(other.sender(), Proof{acks[0].challenge + 1});
   Sender elsewhere = other.sender();
@@ -259,7 +259,7 @@ TEST_CASE("the challenge of an answer is sent back, if it has one") {
     one.call([&](Membership& core, Time now) { core.reach(other.id, now); });
     const auto pings = one.sent_to<Ping>(other.endpoint);
     REQUIRE(pings.size() == 1);
-    REQUIRE(pings[0].number == number_of_skipper(pings[0].number));
+    REQUIRE(pings[0].number == request_number(pings[0].number));
     one.hear(other.sender(),
              Ack{pings[0].number, challenge, other.self(), {}, {}, one.core().table().summary()});
     const auto proofs = one.sent_to<Proof>(other.endpoint);
