@@ -30,7 +30,7 @@ bool is_http_url(std::string_view url) {
 
 std::string_view refusal_name(Refusal refusal) {
   constexpr std::array<std::string_view, std::size(kRefusals)> kNames = {
-      "no-image", "not-listed", "absent", "login", "away", "incomplete", "failed", "late", "busy"};
+      "no-image", "not-listed", "absent", "login", "away", "incomplete", "failed", "late"};
   return kNames.at(static_cast<std::size_t>(refusal));
 }
 

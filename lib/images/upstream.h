@@ -26,11 +26,10 @@ enum class Refusal {
   kIncomplete,  // the registry is down, and the cluster lacks parts of the image
   kFailed,      // it could not be read
   kLate,        // the registry did not respond in time
-  kBusy,        // never counted, since requests queue; a released label of the metric
 };
 inline constexpr Refusal kRefusals[] = {
-    Refusal::kNoImage,    Refusal::kNotListed, Refusal::kAbsent, Refusal::kLogin, Refusal::kOutage,
-    Refusal::kIncomplete, Refusal::kFailed,    Refusal::kLate,   Refusal::kBusy};
+    Refusal::kNoImage, Refusal::kNotListed,  Refusal::kAbsent, Refusal::kLogin,
+    Refusal::kOutage,  Refusal::kIncomplete, Refusal::kFailed, Refusal::kLate};
 std::string_view refusal_name(Refusal refusal);  // "not-listed"
 
 struct Refused {

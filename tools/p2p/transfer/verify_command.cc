@@ -89,12 +89,10 @@ void print_bad_chunks(const ChunkRanges& ranges) {
 }
 
 int print_verdict_json(const std::string& path, const std::vector<std::string>& differences,
-                       const ChunkRanges& bad,
-                       const nlohmann::json& more = nlohmann::json::object()) {
+                       const ChunkRanges& bad) {
   const bool matches = differences.empty() && bad.empty();
   nlohmann::json verdict = {
       {"path", path}, {"matches", matches}, {"differences", differences}, {"bad_chunks", bad}};
-  verdict.update(more);
   if (!matches) verdict["cause"] = json_cause(kCorrupt);
   print_json(verdict);
   return matches ? kOk : kCorrupt;
@@ -245,7 +243,6 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                              : line.change == Change::kDelete ? "extra: "
                                                               : "different: ") +
                             net::terminal_text(line.path));
-  if (options.json) return print_verdict_json(options.path(), differences, {}, {{"unverified", 0}});
   return tell_verdict(options, differences, {},
                       absl::StrCat(tree.excludes.empty() ? "all" : "the selected", " files of ",
                                    origin::without_sas(options.subject)));
