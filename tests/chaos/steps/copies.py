@@ -10,7 +10,7 @@ from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.outages import running
 from tests.chaos.steps.updates import ENDINGS, OWN, files_at
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, check, eventually, require
 from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
@@ -57,7 +57,7 @@ def copy_to_hosts(world, host, item, update, dead, kill, several):
 @step(1.5, host=HOSTS, service=HOSTS, by=("SIGKILL", "SIGTERM", "none"), restarts=("yes", "no"), update=YES_NO)
 def copy_through_agents(world, host, service, by, restarts, update):
     """Each receiver has the agent of its namesake, whatever the state of that. One agent stops during the copy."""
-    require(host.version == "tested" and world.services[service].up)
+    require(world.services[service].up)
     root = world.new_path(world.folder)
     files = {"secret-of-cp": noise(str(root), 600_000), "sub/small": b"new"}
     write_tree(source := root / "run", files)
@@ -84,8 +84,6 @@ def copy_through_agents(world, host, service, by, restarts, update):
         check(files_at(root / name / "run") == files, BYTES, "cp through agents left another tree", process)
         check(read_tree(root / name / "logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
         check(not any(world.hosts[name].store.rglob("secret-of-cp")), BYTES, "a store has a file of cp", process)
-    if any(each.agent.up and each.version != "tested" for each in world.hosts.values()):
-        check("without the agent" in process.err, SILENT, "cp bypassed an old agent without a word", process)
 
 
 @step(1, host=HOSTS, item=FOLDERS, update=YES_NO)
@@ -125,7 +123,6 @@ def copy_a_running_job(world, host, item, update):
 
 @step(1, host=HOSTS, item=FOLDERS, text=YES_NO)
 def copy_during_a_save(world, host, item, text):
-    require(host.version == "tested")
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item])
     earlier = {"step1/state.saved": b"whole", "stale.other": b"", "last.saved": b"short, but whole"}
@@ -182,7 +179,6 @@ def copy_without_an_unreadable_file(world, host, item, overwrite):
 
 @step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
 def copy_files_of_another_group(world, host, item, overwrite):
-    require(host.version == "tested")
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item] | {"team/notes": b"for the team"})
     write_tree(root / "a", OWN)

@@ -13,7 +13,7 @@ from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_
 from tests.chaos.steps.owners import require_pair, seeded
 from tests.chaos.steps.replicas import source_of
 from tests.chaos.steps.rollouts import service_of
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually
 from tests.kit.harness import CORRUPT, FAILED, OK
 
 SHARED = ("--shared", "log", "--shared", "conf/env", "--shared", "uploads/")
@@ -98,9 +98,8 @@ def deploy_with_shared_data(world, host, kill):
             check(found == expected, DESTROYS, "shared data is lost or changed", f"{summary(found)} instead of {summary(expected)}")
             check(read_tree(folder / "current/conf/env") == {"": b"0"}, BYTES, "a release does not see a shared file")
 
-        again = SHARED if host.version == "released" else ()  # the last release forgets them
         for link in links:
-            release = ["deploy", folder, "release", link, "--keep", "2", *(SHARED if link == links[0] else again)]
+            release = ["deploy", folder, "release", link, "--keep", "2", *(SHARED if link == links[0] else ())]
             if kill.endswith("ms"):
                 kill_after(host, kill, *release)
             elif kill != "never":
@@ -110,11 +109,11 @@ def deploy_with_shared_data(world, host, kill):
             host.transfer(*release, must=True)
             use_data()
 
-        host.succeed("deploy", folder, "rollback", content_id(links[2]), *again)
+        host.succeed("deploy", folder, "rollback", content_id(links[2]))
         check((folder / "current").resolve().name == content_id(links[1]), ORDERS, "a rollback misses the previous release")
         use_data()
 
-        host.transfer("deploy", folder, "release", links[0], "--keep", "1", *again, must=True)
+        host.transfer("deploy", folder, "release", links[0], "--keep", "1", must=True)
         check(not (folder / "releases" / content_id(links[1])).exists(), LIVENESS, "a release with shared paths is not pruned")
         use_data()
 
@@ -123,7 +122,6 @@ def deploy_with_shared_data(world, host, kill):
       kill=("never", "10ms", "30ms", "100ms"))
 def roll_back_with_changing_hook(world, host, log, hook, kill):
     """Most of these hooks destroy the data if they run on what they have left behind."""
-    require(host.version == "tested")
     with application(world, host, has_empty_log=log == "empty") as (folder, links):
         data = folder / "data"
         script = {"links": f"rm -rf log/; ln -s {data} log", "moves": f"rm -f {data}/env; mv conf/env {data}/",
@@ -148,7 +146,6 @@ def roll_back_with_changing_hook(world, host, log, hook, kill):
 
 @step(0.3, host=HOSTS, current=YES_NO, kill=("never", "10ms", "30ms", "100ms"))
 def deploy_edited_release(world, host, current, kill):
-    require(host.version == "tested")
     with application(world, host) as (folder, links):
         release = ("deploy", folder, "release", links[0])
         host.transfer(*release, must=True)

@@ -63,7 +63,7 @@ def run_drain(world, host):
     model.drained.add(host)
     model.required += must
     # This gives up the host's pins. steps/workers.py checks that they stop a drain without the flag.
-    process = host.run("drain", *["--force"] * (host.version == "tested"), "--timeout", seconds, seconds=seconds + DEADLINE)
+    process = host.run("drain", "--force", "--timeout", seconds, seconds=seconds + DEADLINE)
     check(process.code in (OK, UNREACHABLE) or host.full, EXIT_CODE, f"exit code {process.code} in {world.step}", process)
     check(process.code == OK or not must, LIVENESS, "drain does not finish although other hosts have room", process)
     if process.code == OK:

@@ -123,11 +123,6 @@ def require_hosts(world, *pairs):
     require(len(set(agents)) == len(agents) and all(world.model.can_receive(host, via(way)) for host, way in pairs))
 
 
-def from_flags(host, older):
-    """Returns the flags of a seed that names its older version. 0.8.0 has none."""
-    return ["--from", older] * (b"--from" in host.succeed("seed", "--help-all").out.split())
-
-
 @step(2, host=HOSTS, way=RECEIVERS, sender=HOSTS, source=SENDERS, side=("sender", "receiver", "sender", "receiver", "none"), fault=FAULTS, when=WHEN)
 def update_compiled(world, host, way, sender, source, side, fault, when):
     sender = world.hosts[sender]
@@ -136,7 +131,7 @@ def update_compiled(world, host, way, sender, source, side, fault, when):
 
     with Update(world) as update:
         older = {"sender": update.give_older(sender, source), "receiver": update.give_older(host, way)}
-        flags = from_flags(sender, older["sender"]) if source.endswith("from") else []
+        flags = ["--from", older["sender"]] if source.endswith("from") else []
         if source == "agent-seed":
             update.seed_by_agent(sender, older["sender"])
         if source == "from":

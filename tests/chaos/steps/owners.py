@@ -83,7 +83,6 @@ def remove_deployment(world, host, restart):
 def seed_twice(world, host):
     """One folder is seeded whole, and without one of its files."""
     other = require_pair(world, host)
-    require(other.version == "tested")  # the last release refuses a content with excludes
     tree = Kept(world.new_path(host.folder).name).tree
     with source_of(host, "twice", tree) as path, seeded(host, path) as whole, seeded(host, path, "--exclude", "main.bin") as part:
         for link, expected in ((whole, tree), (part, {"name.txt": tree["name.txt"]})):

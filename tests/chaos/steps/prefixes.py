@@ -127,7 +127,7 @@ def fetch_live_prefix(world, host, via, copy, producers, damaged):
 @step(0.5, host=HOSTS, via=VIA, limit=("none", "1", "2"), allow=("no", "yes"))
 def sync_drained_prefix(world, host, via, limit, allow):
     """Only the folder marker is left, which empties the copy only with --allow-empty, and within --max-delete."""
-    require(can_fetch(host, via) and (allow == "no" or host.version == "tested"))
+    require(can_fetch(host, via))
     target = world.new_path(host.disk)
     with contextlib.closing(Bucket(world, {"a": 10, "b": 20})) as bucket:
         first, tree = bucket.fetch(host, via, target), bucket.tree()
@@ -138,9 +138,7 @@ def sync_drained_prefix(world, host, via, limit, allow):
                                *["--allow-empty"] * (allow == "yes"))
 
     world.model.required += 1
-    # The last release has no --allow-empty, and lets --max-delete empty a copy.
-    is_allowed = allow == "yes" or (host.version == "released" and limit != "none")
-    wanted = USAGE if not is_allowed else LIMIT if limit == "1" else OK
+    wanted = USAGE if allow == "no" else LIMIT if limit == "1" else OK
     check(process.code == wanted, LIVENESS, "the sync of a drained prefix ignores its flags", process)
     check((read_tree(target) or {}) == ({} if process.code == OK else tree), BYTES, "the copy of a drained prefix has the wrong files", process)
     remove(target)

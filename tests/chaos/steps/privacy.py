@@ -10,7 +10,7 @@ from tests.chaos.data import CHUNK, noise, read_tree, remove, summary, write_tre
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import step
 from tests.chaos.steps.changes import SLOW, Copy
-from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, LIVENESS, check, eventually, require
+from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, LIVENESS, check, eventually
 from tests.kit.harness import OK
 
 TREE = {".env": noise("a password", 1000), "keys/id": noise("a key", CHUNK), "public.bin": noise("public", 3 * CHUNK)}
@@ -42,7 +42,6 @@ def is_reachable(path):
 
 @step(2, host=HOSTS, route=("alone", "agent", "cp"), way=tuple(WAYS), top=("755", "750"), ending=("none", "SIGKILL"))
 def copy_private_entries(world, host, route, way, top, ending):
-    require(host.version == "tested")
     copy = Copy(world, host, route)
     if way != "new":
         write_tree(copy.target, {name: b"old" for name in TREE})

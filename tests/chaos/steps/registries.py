@@ -118,7 +118,7 @@ def report_running(host, images):
 @step(0.5, host=HOSTS, reader=HOSTS, outage=("down", "busy"), event=("none", "restart"))
 def run_image(world, host, reader, outage, event):
     model, origin, reader = world.model, world.origin, world.hosts[reader]
-    require(host.version != "released" and model.is_calm() and all(model.must_download(each) and model.has_room(each) for each in (host, reader)))
+    require(model.is_calm() and all(model.must_download(each) and model.has_room(each) for each in (host, reader)))
     image = f"running-{world.new_path(world.folder).name}"
     origin.put_image(image, layer := noise(image))
     manifest = next(iter(origin.manifests[image]))
@@ -149,7 +149,7 @@ def pull_attested_image(world, host, outage, event):
             restart(world, host.name, event)
 
         prefetch = host.run("images", "fetch", f"r.test/{image}")
-        check(prefetch.code != OK or host.version == "released", BYTES, "images fetch takes a remembered tag", prefetch)
+        check(prefetch.code != OK, BYTES, "images fetch takes a remembered tag", prefetch)
         for path in (f"{image}/manifests/latest", f"{image}/manifests/{attestation}", f"{image}/blobs/{digest(statement)}"):
             read(host, path, origin.resources[f"/v2/{path}"].body, True, "a pinned image or its attestation is missing in an outage")
 

@@ -17,7 +17,6 @@ NIGHTS = 3
 def fetch_again(world, host, item, via, slot):
     """The target may be an intact copy, an edited one, or that of another content."""
     target = target_of(host, item, slot)
-    require(host.version != "released")
     if not target.exists():
         fetch(world, host, item, via, slot, "auto", "delete")
     require(target in world.model.user_files)
@@ -33,7 +32,6 @@ def fetch_again(world, host, item, via, slot):
 def seed_nightly(world, host, via, keep):
     """check_references shows whether --keep has withdrawn a request of another path."""
     require(usable(world, host, via) and not host.full and world.model.is_calm() and len(world.model.takers()) >= 2)
-    require(host.version != "released")
     path = world.new_path(host.folder) / "nightly"
     flags = network_flags(world, via) + ["--listen", "127.0.0.1:0"] * (via == "alone")
     nights = []

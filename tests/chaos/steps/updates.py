@@ -101,7 +101,7 @@ def update_from_updated_host(world, host, then):
         remove(target)
         host.succeed("list")
         write_tree(other, old)
-    elif then == "pin" and host.version == "tested" and host.run("pin", link).code == OK:
+    elif then == "pin" and host.run("pin", link).code == OK:
         remove(target)
     process = host.transfer("fetch", link, "-o", other, "--update", *host.via("alone"), "--linger", "0", must=True)
     check(files_at(other) == tree, BYTES, "exit code 0 with wrong bytes from an updated target", process)
