@@ -79,7 +79,7 @@ class Copy(Job):
         self.flags = ["--exclude-from", f"{self.source}/.gitignore"] * self.chance(0.6)
         for pattern in self.named(self.some(EXCLUDES, 1, 2)) * self.chance(0.3):
             self.flags += ["--exclude", pattern]
-        self.flags += self.pick({"": 10, "--same-owner": 4, "-L": 1, "-a": 1, "--except .env": 1}).split()
+        self.flags += self.pick({"": 8, "--as-is": 1, "--no-agent": 1, "--same-owner": 4, "-L": 1, "-a": 1, "--except .env": 1}).split()
 
     def named(self, texts):
         return [text.replace("NAME", self.name) for text in texts]
@@ -178,7 +178,8 @@ class Copy(Job):
 
 class Sync(Job):
     CHANGES = {"replace": 5, "grow": 1, "upload_again": 1, "add": 2, "remove": 2, "empty": 1.5, "litter": 1.5, "damage": 1.5, "forget": 0.5}
-    MODES = {"--update": 3, "--update --delete": 4, "--update --delete --max-delete 100": 4, "--update --delete --max-delete 1": 1, "--overwrite": 1}
+    MODES = {"--update": 3, "--update --delete": 4, "--update --delete --max-delete 100": 2, "--update --delete --allow-empty": 2,
+             "--update --delete --max-delete 1": 1, "--overwrite": 1}
 
     def __init__(self, *arguments):
         super().__init__(*arguments)

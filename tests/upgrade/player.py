@@ -105,7 +105,6 @@ class Cluster:
         self.job = job
         self.binaries = dict.fromkeys(("tracker", "agents", "commands"), job["released"])
         self.daemons, self.links, self.names = {}, {}, {}
-        self.cut_at_files = set()  # sources that the tested command seeded, with its default chunking
         self.name_link, self.release, self.follow_flags = None, 0, None
         self.grants, self.has_exported = {}, False
         self.seen, self.log, self.printed, self.clock = {}, [], [], 0
@@ -187,8 +186,7 @@ class Cluster:
     def expand(self, word):
         if word.startswith("@"):
             if word not in self.links:
-                chunking = {"cuts_at_files": True} if word[1:] in self.cut_at_files else {}
-                self.links[word] = ask("build", "seed", tell_refused=True, path=str(self.source(word[1:])), **chunking)["link"]
+                self.links[word] = ask("build", "seed", tell_refused=True, cuts_at_files=True, path=str(self.source(word[1:])))["link"]
             return self.links[word]
         if word.startswith("%"):
             return next((content for content, name in self.names.items() if name == word[1:]), "0" * 64)
@@ -203,8 +201,6 @@ class Cluster:
     def command(self, *words, host="host"):
         done = self.run(*map(self.expand, words), host=host)
         self.seen["exit"] = done.returncode
-        if words[0] == "seed" and self.binaries["commands"] != self.job["released"]:
-            self.cut_at_files.add(words[1].removeprefix("sources/"))
         if "--json" in words:
             self.printed = [json.loads(line) for line in done.stdout.splitlines()]
             self.log += [each["message"] for each in self.printed if each.get("event") == "host" and "message" in each]
