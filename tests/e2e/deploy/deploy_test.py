@@ -31,7 +31,7 @@ class Ansible(EndToEnd):
         key = self.folder / "cluster.key"
         self.run_p2p("keygen", "-o", key)
         for service, variables in (("agent", {}), ("agent", {"p2p_zone": "rack-17", "p2p_tracker_addresses": ["127.0.0.1:1"]}),
-                                   ("agent", {"p2p_agent_flags": {"max-size": "200GiB", "max-idle": "30d", "lanes": 2}}),
+                                   ("agent", {"p2p_agent_flags": {"max-size": "200GiB", "max-idle": "30d", "threads": 2}}),
                                    ("tracker", {"p2p_tracker_flags": {"http": "127.0.0.1:0"}})):
             with self.subTest(service=service, **variables):
                 written = self.folder / "service.toml"

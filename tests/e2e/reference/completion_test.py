@@ -111,10 +111,13 @@ class Completion(EndToEnd):
             self.assertEqual(self.bash("p2p", "members", *typed), ["alive", "suspect", "dead", "left"])
         self.assertEqual(self.bash("p2p", "members", "--status", "=", "d"), ["dead"])
 
-    def test_bash_knows_old_names_and_does_not_offer_them(self):
+    def test_bash_offers_no_former_name(self):
         self.assertEqual(self.bash("p2p", "publish", "--ba"), ["--bake-time"])
-        self.assertEqual(self.bash("p2p", "verify", "--patience", "5", ""), "")
-        self.assertEqual(self.bash("p2p", "verify", "--patience", "5", "x", ""), "-o default")
+        self.assertEqual(self.bash("p2p", "verify", "--pat"), "")
+
+    def test_bash_does_not_count_the_value_of_a_flag_as_an_argument(self):
+        self.assertEqual(self.bash("p2p", "verify", "--stall-timeout", "5", ""), "")
+        self.assertEqual(self.bash("p2p", "verify", "--stall-timeout", "5", "x", ""), "-o default")
 
     def test_bash_offers_files_where_a_path_is_expected_and_only_there(self):
         for words in (["seed", ""], ["keygen", "-o", ""], ["fetch", "--output", "="], ["verify", "p2p://x", ""],

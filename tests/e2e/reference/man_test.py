@@ -73,12 +73,11 @@ class Man(EndToEnd):
         self.assertIn("~/.local/state/p2p", self.plain()["FILES"])
         self.assertEqual(self.page("p2p-seed"), self.page("seed"))
 
-    def test_a_page_has_the_groups_of_help_and_the_old_names(self):
+    def test_a_page_has_the_groups_of_help_and_no_former_name(self):
         page = self.plain("publish")
         titles = [line[:-1] for line in self.run_p2p("publish", "--help-all").out if line and re.fullmatch(r"\S.*:", line)]
         self.assertEqual(["Arguments", *re.findall(r"^\.SS (.*)", page["OPTIONS"], re.M), "Global flags", "Example"], titles)
-        self.assertIn("Its old name --patience works too.", page["OPTIONS"])
-        self.assertNotIn("--well-for", page["OPTIONS"])
+        self.assertNotRegex(page["OPTIONS"] + page["ENVIRONMENT"], "(?i)patience|lanes|well.for")
         self.assertIn("P2P_BAKE_TIME\nSets --bake-time.", page["ENVIRONMENT"])
         self.assertIn(".SS Services\n.TP\np2p-agent(1)", self.plain()["COMMANDS"])
 

@@ -14,7 +14,6 @@ class Command:
     arguments: list
     flags: list  # its own long ones
     values: dict  # the placeholders of those that take a value
-    old_names: dict
     global_flags: list  # of the commands above it
     commands: list
 
@@ -34,7 +33,6 @@ def command_help(env, words=()):
     flags = re.findall(flag, own, re.M)
     return Command(list(words), text.splitlines()[0], re.findall(r"^  ([A-Z-]+)", arguments, re.M), [name for name, _, _ in flags],
                    {name: value for name, value, _ in flags if value},
-                   {name: old for name, _, help in flags for old in re.findall(r"\[old name: (\S+)\]", help)},
                    [name for name, _, _ in re.findall(flag, outer, re.M)],
                    [command_help(env, (*words, name)) for name in re.findall(r"^  ([a-z][\w-]*)", own, re.M)])
 
