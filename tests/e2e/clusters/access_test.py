@@ -27,7 +27,7 @@ class KeyedHost(Host):
     def set_keys(self, keys, *processes):
         """Waits until the processes have taken the keys over."""
         def changes(process):
-            return sum(map(process.error_text().count, ("reloaded the cluster keys", "the cluster keys are now")))  # new, released
+            return process.error_text().count("reloaded the cluster keys")
 
         before = [changes(process) for process in processes]
         staged = self.folder / "staged.key"
@@ -325,6 +325,24 @@ class BesideLastRelease(WithLastRelease, Access):
         with self.by(OLD):
             self.restart_with(host, "b", *tracker)
             self.assert_gets("b", link)
+
+
+class StoreOf3e1a047(Access):
+    """Version 0.8.0 saved the cluster key in each cache entry."""
+
+    commit = "3e1a047"
+
+    def test_it_follows_the_keys_after_the_upgrade(self):
+        with self.by(OLD):
+            host = self.agent_with("a")
+            link = host.run("seed", self.source).first_line()
+            address = host.status()["addresses"][0]
+        host.agent.stop()
+
+        host.set_keys("b")
+        host.start_agent(*host.key, listen=address)
+        self.assert_gets("b", link)
+        self.assert_is_refused("a", link)
 
 
 if __name__ == "__main__":

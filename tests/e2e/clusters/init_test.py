@@ -466,7 +466,7 @@ class BesideLastRelease(WithLastRelease, Cluster):
         self.tracker_process.stop()
         with self.by(OLD):
             self.start_tracker(self.first)
-            invite = self.first.run("init", "--json").json_lines()[0]["invite"]
+            invite = self.first.run("init", "--for", "never", "--json").json_lines()[0]["invite"]
         self.assertEqual(invite, self.invite)
         self.check_expiring_invite()
         wait_until(lambda: self.first.start("replicas").wait() == OK and self.copies() == [2], "the released tracker has the request")

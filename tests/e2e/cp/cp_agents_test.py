@@ -12,7 +12,7 @@ import time
 import unittest
 
 from tests.e2e.cp import cp_live_test, cp_test
-from tests.e2e.upgrade.released_test import OLD, WithLastRelease, free_gossip_port
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, both_ways, free_gossip_port
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, INTERRUPTED, OK, USAGE, flip_bytes
 from tests.kit.hosts import MIB, http_get, samples
 from tests.kit.ports import reserved_address
@@ -159,20 +159,7 @@ class Routes(WithAgents):
             self.assertIn(reason, done.stderr)
 
 
-class Fallbacks(WithLastRelease, WithAgents):
-    def test_hosts_go_on_without_agents_of_the_last_release(self):
-        self.start_agents([SOURCE, "a", "b", "c"], binary=self.binaries[OLD])
-        self.assert_copied(process := self.start_cp("model", "a,b,c:"), "abc")
-        warnings = [line.split("warning: ")[1] for line in process.error_text().splitlines()]
-        self.assertTrue(all(FALLBACK + "it runs an older version" in line for line in warnings), warnings)
-        self.assertLessEqual(set("abc"), {name for line in warnings for name in line.split(":")[0].split(",")})
-
-    def test_the_last_release_uses_no_agent(self):
-        self.start_agents("a")
-        with self.by(OLD):
-            self.assert_copied(self.start_cp("model", "a:"), "a")
-        self.assertEqual(self.status("a")["received_bytes"], 0)
-
+class Fallbacks(WithAgents):
     def check_loss(self, host, number, reason):
         self.start_agents([host], "--up-limit", SLOW, "--down-limit", SLOW)
         self.start_agents({SOURCE, "a"} - {host})
@@ -317,3 +304,26 @@ class Changes(Everywhere, cp_live_test.Changes):
             time.sleep(0.05)
             self.copy_with_change(lambda: mapped.write(b"and the times stay"), "model", "a:", code=CORRUPT)
         self.assertGreater(self.status(SOURCE)["sent_bytes"], 0)
+
+
+class BesideLastRelease(WithLastRelease, WithAgents):
+    @both_ways
+    def test_a_copy_and_its_update_go_through_agents_of_both_versions(self, coordinator, other):
+        """Each host is named after the version of its command, and then of its agent."""
+        hosts = {f"{command}-{agent}": (command, agent) for command in (OLD, NEW) for agent in (OLD, NEW)}
+        self.start_agents([SOURCE], binary=self.binaries[other])
+        for host, (command, agent) in hosts.items():
+            self.use_own_p2p(host, self.binaries[command])
+            self.start_agents([host], binary=self.binaries[agent])
+
+        for flags, least, most in (((), 3 * MIB, 4 * MIB), (("--update", "--delete"), 1, MIB)):
+            flip_bytes(self.source / "weights", [2 * MIB])
+            before = {host: self.status(host)["received_bytes"] for host in hosts}
+            with self.by(coordinator):
+                self.assert_copied(process := self.start_cp("model", ",".join(hosts) + ":", *flags), hosts)
+            self.assertEqual(process.error_text(), "")
+            for host in hosts:
+                self.assertTrue(least <= self.status(host)["received_bytes"] - before[host] < most, (host, flags))
+
+        self.assertGreaterEqual(self.status(SOURCE)["sent_bytes"], 3 * MIB)
+        self.assert_nothing_stays()

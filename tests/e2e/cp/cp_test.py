@@ -16,7 +16,7 @@ import unittest
 from tests.e2e.reference.json_test import documented, keys_in
 from tests.e2e.support.builds import glibc_needed_by, is_sanitized
 from tests.e2e.support.random_tree import ACCESS_ACL, DEFAULT_ACL, acl
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, both_ways
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 from tests.kit.hosts import MIB
 from tests.kit.ports import free_port
@@ -77,6 +77,11 @@ class Copies(EndToEnd):
     def login(self, host, script):
         (self.hosts / host).mkdir(parents=True, exist_ok=True)
         (self.hosts / host / "login").write_text(script)
+
+    def use_own_p2p(self, host, binary):
+        """The host has `binary` in its PATH, and can run no upload."""
+        self.login(host, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
+                         f"PATH=$PWD/bin:{pathlib.Path(binary).resolve().parent}:$PATH")
 
     def leftovers(self):
         """The processes whose working folder is this test's."""
@@ -921,7 +926,7 @@ class Failures(Copies):
             wait_until(lambda: not self.leftovers(), "all processes have ended")
 
     def test_a_host_ends_when_its_connection_falls_silent(self):
-        with subprocess.Popen([BINARY, "cp-host", "5", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
+        with subprocess.Popen([BINARY, "cp-host", "6", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
             self.assertTrue(host.stdout.read().startswith(b"\np2p-cp: ready\n"))
 
     def test_a_cached_binary_that_others_can_change_is_not_run(self):
@@ -982,59 +987,67 @@ class Tunnels(Copies):
 
 
 class BesideLastRelease(WithLastRelease, Copies):
-    def use_own_p2p(self, version):
-        """Sets up the host of that name. A released version is used only where this one cannot run."""
-        self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
-                            f"PATH=$PWD/bin:{pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
+    """The hosts are named after the version of their own p2p."""
+
+    def setUp(self):
+        super().setUp()
+        for version in (OLD, NEW):
+            self.use_own_p2p(version, self.binaries[version])
 
     def test_hosts_use_their_own_p2p_of_either_version(self):
-        for version in (OLD, NEW):
-            self.use_own_p2p(version)
         for version in (OLD, NEW):
             with self.by(version):
                 results = self.cp(self.source, f"{OLD},{NEW}:from-{version}/")
             self.assertCountEqual(results, (OLD, NEW))
+            self.assertNotIn("warning", self.process.error_text())
             for host in results:
                 self.assert_same(self.source, self.hosts / host / f"from-{version}/model")
         self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [], "cp has sent its own binary")
-        self.assertNotIn("warning", self.process.error_text())
 
-    def test_a_host_with_the_last_release_gets_this_binary_if_it_can_run_it(self):
-        self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
-        self.cp(self.source, f"{OLD}:")
-        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+    def test_a_host_with_the_last_release_needs_no_upload(self):
+        self.login("a", f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
+        self.cp(self.source, "a:")
+        self.assert_same(self.source, self.hosts / "a/model")
+        self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [])
 
-    def test_the_last_release_replaces_no_copy_by_an_open_file(self):
-        self.use_own_p2p(OLD)
-        self.cp("model", f"{OLD}:")
-        whole = (self.source / "weights").read_bytes()
-        with open(self.source / "weights", "r+b", buffering=0) as file:
+    @both_ways
+    def test_a_remote_source_serves_hosts_of_either_version_and_its_excludes_protect(self, coordinator, source):
+        self.random_file("model/data/skipped.csv", 10)
+        own = [self.random_file(f"hosts/{host}/model/data/own.csv", 10) for host in (OLD, NEW)]
+        with self.by(coordinator):
+            self.cp(f"{source}:{self.source}", f"{OLD},{NEW}:", "--update", "--delete", "--exclude", "*.csv")
+            self.cp(f"{source}:{self.source}", "back")
+        self.assert_same(self.source, self.folder / "back/model")
+        for host, file in zip((OLD, NEW), own):
+            self.assertEqual(list(file.parent.iterdir()), [file])
+            self.assert_same(self.source / "weights", self.hosts / host / "model/weights")
+
+    @both_ways
+    def test_only_as_is_replaces_a_copy_by_an_open_file(self, coordinator, other):
+        hosts, whole = f"{OLD},{NEW}:", (self.source / "weights").read_bytes()
+        self.cp("model", hosts)
+        with open(self.source / "weights", "r+b", buffering=0) as file, self.by(coordinator):
             file.write(bytes(10))
-            results = self.cp("model", f"{OLD},b:", "--update", code=FAILED)
-            self.assertRegex(results[OLD]["message"], "0.8.0, which could replace a whole copy of weights.*--as-is")
-            self.assertRegex(self.said(f"{OLD}:{self.source}", "back", code=FAILED), "0.8.0, which cannot tell whether weights is half")
-        self.assertTrue((self.hosts / OLD / "model/weights").read_bytes() == whole)
-        self.assert_same(self.source, self.hosts / "b/model")
+            for source in ("model", f"{other}:{self.source}"):
+                results = self.cp(source, hosts, "--update", code=CORRUPT)
+                self.assertCountEqual(results, (OLD, NEW))
+                for host in results:
+                    self.assertTrue((self.hosts / host / "model/weights").read_bytes() == whole, (source, host))
 
-    def test_the_last_release_keeps_a_longer_copy_with_hosts_of_this_one(self):
-        self.use_own_p2p(NEW)
-        self.cp("model", f"{NEW}:")
-        with open(self.source / "weights", "wb", buffering=0) as file, self.by(OLD):
-            file.write(bytes(10))
-            for source in ("model", f"{NEW}:{self.source}"):
-                self.cp(source, f"{NEW}:", "--update", code=CORRUPT)
-        self.assertEqual((self.hosts / NEW / "model/weights").stat().st_size, 3 * MIB)
+            said = self.said(f"{other}:{self.source}", hosts, "--update", "--as-is")
+        self.assertRegex(said, f"warning: {other}: still being written.*weights")
+        for host in (OLD, NEW):
+            self.assert_same(self.source, self.hosts / host / "model")
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
-    def test_the_last_release_gives_no_group_permissions_to_another_group(self):
-        self.use_own_p2p(OLD)
+    @both_ways
+    def test_a_file_keeps_its_permissions_only_with_its_group(self, coordinator, other):
         (self.source / "weights").chmod(0o640)
-        self.cp("model", f"{OLD}:own")
-        os.chown(self.source / "weights", -1, 3000)
-        self.assertIn("to another group; upgrade p2p there", self.cp("model", f"{OLD}:other", code=FAILED)[OLD]["message"])
-        self.assertFalse((self.hosts / OLD / "other").exists())
-
-    def test_as_is_works_with_the_last_release_on_either_side(self):
-        self.use_own_p2p(OLD)
-        self.assertNotIn("warning", self.said("model", f"{OLD}:", "--as-is") + self.said(f"{OLD}:model", "back", "--as-is"))
-        self.assert_same(self.source, self.folder / "back/model")
+        for group, mode in ((os.getegid(), 0o640), (3000, 0o600)):
+            os.chown(self.source / "weights", -1, group)
+            for number, source in enumerate(("model", f"{other}:{self.source}")):
+                with self.by(coordinator):
+                    self.cp(source, f"{OLD},{NEW}:{group}-{number}")
+                for host in (OLD, NEW):
+                    status = (self.hosts / host / f"{group}-{number}/model/weights").stat()
+                    self.assertEqual((status.st_gid, status.st_mode & 0o777), (os.getegid(), mode), (source, host))

@@ -1,5 +1,6 @@
 """The return to a kept release whose files have changed, a --before that meets a new order, and the messages about both."""
 
+import contextlib
 import os
 import pathlib
 import pty
@@ -10,7 +11,7 @@ import unittest
 
 from tests.e2e.deploy.applications_test import BYTECODE, SHARED, Applications
 from tests.e2e.folders.archives import Archives, HostOf, needs_root
-from tests.e2e.upgrade.released_test import OLD, WithLastRelease
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease
 from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import MIB, wait_release
 from tests.kit.waiting import DEADLINE, wait_until
@@ -127,24 +128,40 @@ class LinkedFile(Kept):
         self.assert_returns(first, lambda: self.change("release", first.name, *self.hook))
 
 
-class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
+class Upgraded(Kept, Versions):
     """The released binary writes the folder, and has ended before the new one starts."""
 
-    def install(self):
+    @contextlib.contextmanager
+    def before_upgrade(self):
         with self.by(OLD):
+            yield
+        for process in reversed(self.processes):
+            process.stop()
+        if self.tracker_flags:
+            self.tracker(listen=self.tracker_flags[1])
+
+
+class LinkedFileOfLastRelease(LinkedFile, Upgraded, WithLastRelease):
+    def install(self):
+        with self.before_upgrade():
             return super().install()
 
     def follow_two(self):
-        with self.by(OLD):
-            first = super().follow_two()
-        for process in reversed(self.processes):
-            process.stop()
-        self.tracker(listen=self.tracker_flags[1])
-        return first
+        with self.before_upgrade():
+            return super().follow_two()
+
+    def order_first_again(self):
+        self.serve_name(self.build(1))  # --rollback needs a seeder, and the released one has ended
+
+
+class LinkedFileOf3e1a047(LinkedFileOfLastRelease):
+    """Up to 0.8.0, a release has no record of its paths, and keeps no original of a file that its hook has replaced."""
+
+    commit = "3e1a047"
 
     def order_first_again(self):
         self.publisher.env["P2P_CHUNKING"] = "fixed"  # as the released binary has cut it
-        self.serve_name(self.build(1))  # --rollback needs a seeder, and the released one has ended
+        super().order_first_again()
 
     def test_a_rollback_with_such_a_hook(self):
         rendered = self.render_settings()
@@ -154,16 +171,25 @@ class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
         self.roll_back()
 
 
-class FollowerOfLastRelease(Kept, WithLastRelease):
+class LinkedFileOf9568d6f(LinkedFileOf3e1a047):
+    commit = "9568d6f"
+
+
+class LinkedFileOfdb85a9e(LinkedFileOf3e1a047):
+    commit = "db85a9e"
+
+
+class FollowerOf3e1a047(Upgraded):
+    commit = "3e1a047"
+
     def test_neither_its_switch_nor_its_retry_runs_a_hook_on_its_own_output(self):
         rendered = self.folder / "rendered"
         hook = ("--then", f"cd {self.current}/config && cat .env >{rendered} && ln -sf {rendered} .env")
-        self.start_cluster()
-        with self.by(OLD):
+        with self.before_upgrade():
+            self.start_cluster()
             self.follow(*hook, *MIGRATE)
             self.serve_name(self.build(2))
             wait_release(self.follower, 2)
-        self.follower.stop()
 
         self.follower = self.web.follow(self.name, self.app, *hook, *MIGRATE)
         self.publisher.env["P2P_CHUNKING"] = "fixed"  # as the released binary has cut it
@@ -172,15 +198,21 @@ class FollowerOfLastRelease(Kept, WithLastRelease):
         self.assertEqual((self.version(), rendered.read_text()), (1, "2\n"))
 
 
-class SharedPathsOfLastRelease(Kept, WithLastRelease):
+class SharedPathsOfLastRelease(Upgraded, WithLastRelease):
     def install(self, *flags):
-        with self.by(OLD):
+        with self.before_upgrade():
             self.deploy("release", 1, *flags)
 
     def test_they_are_kept(self):
         self.install(*SHARED)
         self.deploy("release", 2, *MIGRATE, "--then", "true")
         self.assertTrue(all((self.current / name).is_symlink() for name in ("log", "config/.env", "tmp/uploads")))
+
+
+class SharedPathsOf3e1a047(SharedPathsOfLastRelease):
+    """Version 0.8.0 did not record which symlinks of a release are shared paths."""
+
+    commit = "3e1a047"
 
     def test_the_symlinks_of_a_hook_are_left_to_it(self):
         (data := self.shared / "log/data").parent.mkdir(parents=True)
@@ -197,14 +229,6 @@ class SharedPathsOfLastRelease(Kept, WithLastRelease):
         self.deploy("release", 2, "--shared", "db", *MIGRATE)
         self.deploy("release", 3, *MIGRATE)
         self.assertTrue((self.current / "db").is_symlink())
-
-
-class LinkedFileOf9568d6f(LinkedFileOfLastRelease):
-    commit = "9568d6f"
-
-
-class LinkedFileOfdb85a9e(LinkedFileOfLastRelease):
-    commit = "db85a9e"
 
 
 class RepeatedHook(Kept):

@@ -10,7 +10,7 @@ import time
 import unittest
 
 from tests.e2e.cp.cp_test import Copies
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, both_ways
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions, WithLastRelease, both_ways
 from tests.kit.harness import CORRUPT, FAILED, OK, USAGE
 from tests.kit.hosts import CHUNK, MIB, NO_FUSE, Host, Hosts, files_in, http_get, wait_release
 from tests.kit.waiting import wait_until
@@ -293,25 +293,36 @@ class ResumeTheOnlyCopy(ResumeThroughAnAgent):
     flags = ("--copy", "none")
 
 
-class BesideLastRelease(WithLastRelease, Copies):
-    def setUp(self):
-        super().setUp()
-        (self.source / "sub/token").chmod(0o644)  # the last release refuses a link with a private file
-
-    def test_an_unfinished_cp_is_resumed_after_a_change(self):
+class UnfinishedCopy(Versions, Copies):
+    def check_resumed_after_a_change(self, version, host, *flags):
+        """`version` begins the copy, and has ended before the new binary finishes it."""
         self.random_file("model/weights", 8 * MIB)
-        for version, host, flags in ((OLD, "a", []), (OLD, "b", ["--update"]), (NEW, "c", [])):
-            if flags:
-                (self.hosts / host / "model").mkdir(parents=True)
-            with self.by(version):
-                process = self.start_cp("model", f"{host}:", "--up-limit", "2MB/s", *flags)
-            wait_until(lambda: any(each.get("bytes_verified", 0) > 4 * MIB for each in process.json_lines()), "half has arrived")
-            process.stop(signal.SIGINT)
-            arrived = max(each.get("bytes_verified", 0) for each in process.json_lines())
+        if flags:
+            (self.hosts / host / "model").mkdir(parents=True)
+        with self.by(version):
+            process = self.start_cp("model", f"{host}:", "--up-limit", "2MB/s", *flags)
+        wait_until(lambda: any(each.get("bytes_verified", 0) > 4 * MIB for each in process.json_lines()), "half has arrived")
+        process.stop(signal.SIGINT)
+        arrived = max(each.get("bytes_verified", 0) for each in process.json_lines())
 
-            splice(self.source / "sub/token", 0, 0, 1)
-            self.assertLess(self.cp("model", f"{host}:", *flags)[host]["bytes_fetched"], 8 * MIB - arrived + 2 * CHUNK)
-            self.assert_same(self.source, self.hosts / host / "model")
+        splice(self.source / "sub/token", 0, 0, 1)
+        self.assertLess(self.cp("model", f"{host}:", *flags)[host]["bytes_fetched"], 8 * MIB - arrived + 2 * CHUNK)
+        self.assert_same(self.source, self.hosts / host / "model")
+
+
+class UnfinishedCopyOf3e1a047(UnfinishedCopy):
+    commit = "3e1a047"
+
+    def test_it_is_resumed_after_a_change(self):
+        self.check_resumed_after_a_change(OLD, "a")
+        self.check_resumed_after_a_change(OLD, "b", "--update")
+
+
+class BesideLastRelease(WithLastRelease, UnfinishedCopy):
+    def test_an_unfinished_cp_is_resumed_after_a_change(self):
+        self.check_resumed_after_a_change(OLD, "a")
+        self.check_resumed_after_a_change(OLD, "b", "--update")
+        self.check_resumed_after_a_change(NEW, "c")
 
     def test_deltas_work_with_released_seeders_and_agents(self):
         shutil.copytree(self.source, older := self.folder / "older")

@@ -10,18 +10,15 @@ from tests.e2e.cp.cp_test import Copies
 from tests.e2e.folders.archive_test import SECRET, files_with
 from tests.e2e.folders.archives import STRANGER, USER, Archives, HostOf, needs_root
 from tests.e2e.replicas.retention_test import Fleet
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
-from tests.kit.harness import BINARY, CORRUPT, MALFORMED, OK, USAGE
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways
+from tests.kit.harness import CORRUPT, OK, USAGE
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, http_get, needs_fuse, wait_release
-from tests.kit.released_binaries import NoBinary, released_binary
-from tests.kit.releases import LAST_RELEASE
 from tests.kit.waiting import wait_until
 
 AT_SOURCE = {".env": 0o640, "run": 0o700, "keys": 0o750, "keys/id": 0o644, "empty": 0o700, "public": 0o644}
 IN_COPY = AT_SOURCE | {".env": 0o600, "keys": 0o700}
 OPENED = {name: 0o755 if mode & 0o100 else 0o644 for name, mode in AT_SOURCE.items()}
 PRIVATE = (".env", "run", "keys", "empty")
-TOO_NEW = "version 5 .*upgrade p2p"
 
 
 def write_app(folder, modes=AT_SOURCE):
@@ -246,8 +243,10 @@ class Excludes(Hosts, Copies):
         self.assertEqual([mode_of(self.hosts / "a/model" / name) for name in ("sub/token", "weights")], [0o600, 0o644])
 
 
-class BesideLastRelease(WithLastRelease, Copies):
-    """The folder `model` has a private file."""
+class SeededBy3e1a047(Versions, Copies):
+    """Version 0.8.0 seeded with fixed cuts, and recorded neither private entries nor excludes. The folder `model` has a private file."""
+
+    commit = "3e1a047"
 
     def id_of(self, link):
         return link.split("/")[2].split("#")[0]
@@ -286,70 +285,93 @@ class BesideLastRelease(WithLastRelease, Copies):
         self.assertEqual(host.run("seed", self.source).first_line(), new)
         self.publisher.run("fetch", old, "-o", "copy")
 
-    def test_an_old_agent_seeds_only_what_needs_no_new_manifest(self):
-        with self.by(OLD):
-            host = self.host.start_agent()
-            link = host.run("seed", self.source).first_line()
-        self.assert_refused(host.start("seed", self.source), (USAGE, "older version"))
-        self.assertEqual(host.run("seed", self.source, "--private", "open").first_line(), link)
-        (self.source / "sub/token").chmod(0o644)
-        self.assertEqual(host.run("seed", self.source).first_line(), link)
-        self.assert_refused(host.start("seed", self.source, "--exclude", "x"), (USAGE, "older version"))
-
     def test_publish_keeps_the_id_of_the_current_release_and_a_new_one_gets_its_hooks(self):
-        self.start_cluster()
-        self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
-        (self.source / "sub/token").chmod(0o644)
-        host, app, follower = self.host, self.folder / "app", None
-        for number, (version, flags, folders) in enumerate(((OLD, (), 1), (NEW, (), 1), (NEW, ("--chunking", "files"), 2)), 1):
-            with self.by(version):
-                publisher = self.publisher.start("publish", "app", self.source, "--key", "publisher.key", *self.network_flags, *flags)
-            follower = follower or host.follow(publisher.first_line(), app, "--before", f"echo >>{self.folder}/hooks")
+        def publish(*flags):
+            return self.publisher.start("publish", "app", self.source, "--key", "publisher.key", *self.network_flags, *flags)
+
+        def follow():
+            return self.host.follow(name, app, "--before", f"echo >>{self.folder}/hooks")
+
+        def assert_release(number, folders):
             follower.wait_line(follower.err, lambda line: f"release {number} of app is" in line and "current" in line)
             self.assertEqual((len(list(app.glob("releases/[!.]*"))), len((self.folder / "hooks").read_text())), (folders, folders))
+
+        (self.source / "sub/token").chmod(0o644)
+        app = self.folder / "app"
+        with self.by(OLD):
+            self.start_cluster()
+            self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+            name = publish().first_line()
+            follower = follow()
+        assert_release(1, folders=1)
+        for process in reversed(self.processes):
+            process.stop()
+
+        self.tracker(listen=self.tracker_flags[1])
+        follower = follow()
+        for number, flags, folders in ((2, (), 1), (3, ("--chunking", "files"), 2)):
+            publisher = publish(*flags)
+            assert_release(number, folders)
             publisher.stop()
 
-    def test_the_last_release_refuses_the_content_and_changes_nothing(self):
-        link, own = self.seed(self.source)[1], self.random_file(f"hosts/{OLD}/model/own", 10)
-        with self.by(OLD):
-            self.assert_refused(self.publisher.start("fetch", link, "-o", own.parent, "--update", "--delete"), (MALFORMED, TOO_NEW))
 
-        self.login(OLD, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
-                        f"PATH=$PWD/bin:{os.path.dirname(os.path.realpath(self.binaries[OLD]))}:$PATH")
-        self.assertRegex(self.said(link, f"{OLD}:", "--update", "--delete", code=MALFORMED), TOO_NEW)
-        self.assertEqual(os.listdir(own.parent), ["own"])
+class BesideLastRelease(WithLastRelease, Copies):
+    """The folder `model` has a private file."""
 
-    def test_a_store_survives_a_return_to_the_last_release(self):
-        host, (seeder, link) = self.host.start_agent(), self.seed(self.source)
-        host.run("fetch", link, "--store-only", "--pin")
-        seeded = host.run("seed", write_app(self.folder / "app")).first_line()
+    def assert_private_copy(self, copy):
+        self.assert_files(self.source, copy, ["weights", "sub/token"])
+        self.assertEqual([mode_of(copy / name) for name in ("sub/token", "weights")], [0o600, 0o644])
+
+    @both_ways
+    def test_private_files_and_excludes_pass_through_the_other_version(self, first, second):
+        self.random_file("model/source.log", 10)
+        with self.by(first):
+            self.publisher.start_agent()
+        with self.by(second):
+            link = self.publisher.run("seed", self.source, "--exclude", "*.log").first_line()
+            self.host.start_agent()
+        self.use_own_p2p("a", self.binaries[second])
+
+        with self.by(first):
+            self.assertEqual(self.publisher.run("seed", self.source, "--exclude", "*.log").first_line(), link)
+            own = [self.random_file(f"{copy}/own.log", 10) for copy in ("got", "hosts/a/model")]
+            self.host.run("fetch", link, "-o", self.got, "--update", "--delete")
+            self.cp(link, "a:", "--update", "--delete")
+        for file in own:
+            self.assertTrue(file.exists(), file)
+            file.unlink()
+            self.assert_private_copy(file.parent)
+
+    @both_ways
+    def test_a_store_is_served_after_a_change_of_version(self, first, second):
+        app = write_app(self.folder / "app")
+        with self.by(first):
+            host, (seeder, link) = self.host.start_agent(), self.seed(self.source)
+            host.run("fetch", link, "--store-only", "--pin")
+            seeded = host.run("seed", app).first_line()
         seeder.stop()
         host.agent.stop()
-        with self.by(OLD):
+
+        with self.by(second):
             host.restart_agent().run("gc")
-            self.assertNotEqual(host.start("fetch", link, "-o", "refused", "--stall-timeout", "2s").wait(), OK)
-        host.agent.stop()
+            host.run("fetch", link, "-o", self.got)
+            self.publisher.run("fetch", seeded, "-o", "seeded")
+            self.assertEqual(host.run("seed", app).first_line(), seeded)
+        self.assert_private_copy(self.got)
+        self.assertEqual(modes_in(self.folder / "seeded"), IN_COPY)
 
-        host.restart_agent().run("fetch", link, "-o", "copy")
-        self.assert_same(self.source, self.folder / "copy")
-        self.publisher.run("fetch", seeded, "-o", "seeded")
 
-
-class HolderOfLastRelease(Fleet):
-    def test_a_request_for_a_replica_fails_clearly_and_succeeds_after_the_upgrade(self):
-        try:
-            self.binary = released_binary(LAST_RELEASE)
-        except NoBinary as missing:
-            self.skipTest(str(missing))
-        holder, self.binary = self.holder(), BINARY
+class HolderOfLastRelease(WithLastRelease, Fleet):
+    def test_its_replica_keeps_a_file_private(self):
+        del self.host  # the attribute of Versions hides the method of Cluster
+        with self.by(OLD):
+            self.holder()
         (self.source / "a.bin").chmod(0o600)
-        seed = self.ci("seed", self.source, "--copies", 1, "--timeout", "20s")
-        self.assertNotEqual(seed.wait(), OK)
-        self.assertRegex(seed.error_text(), TOO_NEW)
+        link = self.ci_run("seed", self.source, "--copies", 1).first_line()
 
-        holder.agent.stop()
-        self.wait_reporting(holder.restart_agent())
-        self.assert_fetchable(self.ci_run("seed", self.source, "--copies", 1).first_line())
+        self.ci_run("fetch", link, "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assertEqual(mode_of(self.got / "a.bin"), 0o600)
 
 
 if __name__ == "__main__":

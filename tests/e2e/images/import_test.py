@@ -267,6 +267,10 @@ class BesideLastRelease(Imports, WithLastRelease):
         new = self.mirror()
         for version, host, other in ((OLD, new, old), (NEW, old, new)):
             with self.by(version):
-                self.imported(docker_files(layers := [layer()]), name=f"p2p.invalid/app:{version}", copies=2, host=host)
+                image = self.imported(docker_files(layers := [layer()]), name=f"p2p.invalid/app:{version}", copies=2, host=host)
+                host.run("images", "fetch", f"p2p.invalid/app@{image}")
+                host.run("pin", f"p2p.invalid/app:{version}")
+                owners, = (entry["owners"] for entry in host.listed().values() if entry["pinned"])
+            self.assertIn(f"operator, for the image p2p.invalid/app:{version}", owners)
             self.assertEqual(self.pull(other, version), layers)
             self.assertGreater(other.run("verify", f"p2p.invalid/app:{version}", "--json").json_lines()[0]["bytes"], 50_000)

@@ -89,17 +89,24 @@ class BesideLastRelease(WithLastRelease, Terminal):
 
     @both_ways
     def test_a_tracker_and_agents_of_either_version_show_the_hosts(self, tracking, holding):
+        def download_limits():
+            return sorted(row["rate_limits"]["down"] for row in self.hosts().values())
+
+        def has_figures(rows):
+            return (len(rows) == 3 and all(row["fresh"] and row["host"] == socket.gethostname() for row in rows) and
+                    all(row["down_bytes_per_second"] for row in rows[:2]))
+
         with self.by(tracking):
             self.start_tracker()
         with self.by(holding):
             self.start_transfer()
-            self.ci_run("seed", self.random_file("small", 100), "--copies", "all")
-            self.assertEqual(len(self.hosts()), 3)
 
-        self.assertEqual([row["rate_limits"] for row in self.hosts().values()], [None] * 3)
-        wait_until(lambda: len(self.peers(self.source_host)) == 3, "all hosts have announced")
-        has_rates = self.binaries[tracking] == self.binary
-        wait_until(lambda: all(row["host"] and row["fresh"] == has_rates for row in self.peers(self.publisher)), "the hosts have names")
+        for asking in (tracking, holding):
+            with self.by(asking):
+                self.assertEqual(download_limits(), [0, 40_000, 160_000])
+                self.assertEqual(self.ci_run("seed", self.random_file(asking, 100), "--copies", "all", "--json").json_lines()[-1]["down_hosts"], [])
+                for host in (self.source_host, self.publisher):
+                    wait_until(lambda: has_figures(self.peers(host)), "the hosts have names and rates")
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ import urllib.request
 import zlib
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions, WithLastRelease
 from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, files_in
 from tests.kit.object_stores import S3, Hub
@@ -415,6 +415,22 @@ class BesideLastRelease(WithLastRelease, Synced):
             host.agent.stop()
             with self.by(version):
                 self.sync(host.restart_agent(), "--overwrite", reads=reads)
+
+
+class StoreOf3e1a047(Versions, Synced):
+    commit = "3e1a047"
+
+    def test_its_objects_are_reused_after_the_upgrade(self):
+        del self.host  # the attribute of Versions hides the method
+        with self.by(OLD):
+            self.start_cluster(key=True)
+            self.sync(host := self.host(agent=True))
+        for process in reversed(self.processes):
+            process.stop()
+
+        self.tracker(*self.key_flags, listen=self.tracker_flags[1])
+        self.put("d/0.bin")
+        self.sync(host.restart_agent(), "--overwrite", reads=OBJECT)
 
 
 if __name__ == "__main__":

@@ -802,6 +802,10 @@ class Upgraded6581126(Upgraded724bd89):
         self.assertEqual(self.rows()["app"]["owner"], "operator")
 
 
+class Upgraded3e1a047(Upgraded6581126):
+    commit = "3e1a047"
+
+
 class UpgradedLastRelease(Upgraded6581126):
     commit = LAST_RELEASE
 

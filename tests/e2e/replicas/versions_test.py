@@ -3,7 +3,7 @@
 import unittest
 
 from tests.e2e.replicas.replicas_test import Cluster
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways
 from tests.kit.harness import LIMIT, UNREACHABLE, USAGE
 from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
@@ -141,19 +141,40 @@ class BesideLastRelease(WithLastRelease, Nightly):
         super().setUp()
         del self.host  # it hides the method that holder() needs
 
-    def test_old_trackers_and_holders_keep_the_versions(self):
+    @both_ways
+    def test_keep_withdraws_the_versions_that_the_other_version_has_seeded(self, first, second):
+        with self.by(first):
+            self.start_tracker()
+            holder = self.holder()
+        for host in (self.publisher, holder):
+            with self.by(first):
+                earlier = self.night(host=host)
+            with self.by(second):
+                newest = self.night("--keep", 0, host=host)
+                self.assertEqual(self.last.json_lines()[-1]["withdrawn"], [earlier])
+                self.assertEqual(self.requested()[newest]["owner"], "operator")
+                self.assertNotIn(earlier, self.requested())
+
+
+class RequestOf3e1a047(Versions, Nightly):
+    """Version 0.8.0 did not record the path of a request. Its cluster has ended before the new binary starts."""
+
+    commit = "3e1a047"
+
+    def test_keep_spares_it(self):
+        del self.host  # it hides the method that holder() needs
         with self.by(OLD):
             self.start_tracker()
             holder = self.holder()
             unmarked = self.night()
-        with self.by(NEW):
-            self.night()
-            newest = self.night("--keep", 0)
-            self.assert_refused(holder.start("seed", "build", "--copies", 1, "--keep", 0), (USAGE, "needs an agent of this version"))
-            through_old = self.night(host=holder)
-        with self.by(OLD):
-            self.assertEqual({content: row["owner"] for content, row in self.requested().items()},
-                             dict.fromkeys((unmarked, newest, through_old), "operator"))
+        for process in (holder.agent, self.tracker_process):
+            process.stop()
+        self.start_tracker()
+        self.wait_reporting(holder.restart_agent())
+
+        self.night()
+        newest = self.night("--keep", 0)
+        self.assertEqual({content: row["owner"] for content, row in self.requested().items()}, dict.fromkeys((unmarked, newest), "operator"))
 
 
 if __name__ == "__main__":

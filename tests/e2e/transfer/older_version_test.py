@@ -9,12 +9,11 @@ import unittest
 from tests.e2e.cp.cp_test import Copies
 from tests.e2e.folders.changes_test import size_of, splice
 from tests.e2e.replicas.replicas_test import Cluster
-from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, for_each
+from tests.e2e.upgrade.released_test import WithLastRelease, both_ways, for_each
 from tests.kit.compiled import FAULTS, compiled, spoil
 from tests.kit.harness import OK, USAGE
 from tests.kit.hosts import MIB, Host, Hosts, files_in, wait_release
 from tests.kit.ports import free_port, reserved_address
-from tests.kit.releases import LAST_RELEASE
 from tests.kit.waiting import wait_until
 from tests.kit.wire import Relay
 
@@ -318,24 +317,25 @@ class SmallChanges(Updates, Copies):
 
 
 class BesideLastRelease(WithLastRelease, Updates):
-    # 0.8.0 knows neither prefixes nor `bytes_wire`.
-    IS_0_8_0 = LAST_RELEASE == "3e1a047"
-
-    def test_a_released_sender(self):
-        with self.by(OLD):
-            link = self.send(self.publisher, "seed", self.new, limit=("--up-limit", "5MB"))
-        done = self.assert_update(self.receiver(), link, self.publisher, (COMPRESSED[0], ANY[1]), "--update")
-        self.assertAlmostEqual(done["bytes_wire"], self.publisher.relay.sent, delta=16 * KIB)
-
-    def test_a_released_receiver(self):
-        for number, (agent, command) in enumerate(((False, OLD), (True, NEW))):
-            link = self.send(self.publisher, "seed", self.new, "--from", self.old)
-            with self.by(OLD):
+    @both_ways
+    def test_an_update_is_encoded_for_a_receiver_of_the_other_version(self, sending, receiving):
+        for number, agent in enumerate((False, True)):
+            with self.by(sending):
+                link = self.send(self.publisher, "seed", self.new, "--from", self.old)
+            with self.by(receiving):
                 host = self.receiver(f"receiver{number}", agent)
-            with self.by(command):
-                done = self.assert_update(host, link, self.publisher, COMPRESSED if self.IS_0_8_0 else ENCODED)
-            self.assertEqual("bytes_wire" in done, not self.IS_0_8_0)
+            with self.by(sending if agent else receiving):
+                done = self.assert_update(host, link, self.publisher)
+            self.assertAlmostEqual(done["bytes_wire"], self.publisher.relay.sent, delta=16 * KIB)
             self.assert_no_violation(self.publisher.sender)
+
+    @both_ways
+    def test_seed_from_works_through_an_agent_of_the_other_version(self, agent, command):
+        with self.by(agent):
+            self.start_sending_agent(self.publisher)
+        with self.by(command):
+            link = self.publisher.run("seed", self.new, "--from", self.old).first_line()
+            self.assert_update(self.receiver(), link, self.publisher)
 
 
 if __name__ == "__main__":

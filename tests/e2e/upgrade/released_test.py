@@ -5,6 +5,7 @@ import functools
 import itertools
 import json
 import os
+import shutil
 import signal
 import socket
 import time
@@ -15,7 +16,7 @@ from tests.kit.harness import BINARY, OK, Proxy
 from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, needs_fuse, samples, wait_release
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.released_binaries import NoBinary, released_binary
-from tests.kit.releases import LAST_RELEASE
+from tests.kit.releases import LAST_RELEASE, is_since
 from tests.kit.waiting import DEADLINE, Poll, wait_until
 
 OLD, NEW = "released", "new"
@@ -73,7 +74,7 @@ class Versions(Hosts):
             self.binary = before
 
     def start(self, *arguments, env=None, binary=None, **options):
-        if env and "P2P_STALL_TIMEOUT" in env and (binary or self.binary) == self.binaries.get(OLD):
+        if env and "P2P_STALL_TIMEOUT" in env and (binary or self.binary) == self.binaries.get(OLD) and not is_since(self.commit, "7a118de"):
             env = dict(env)
             env["P2P_PATIENCE"] = env.pop("P2P_STALL_TIMEOUT")  # up to 0.8.0, the shared variable has only this name
         return super().start(*arguments, env=env, binary=binary, **options)
@@ -361,60 +362,107 @@ class Peers(WithLastRelease):
 
 
 class Agents(WithLastRelease):
-    """New commands and stores with the agent of the last release."""
+    """Commands and stores of one version with the agent of the other."""
 
-    def beside_old_agent(self):
+    def beside_agent(self, version):
         self.source = self.random_folder("source/data", MIB)
         self.relay, self.link = self.serve_link(self.source)
-        with self.by(OLD):
+        with self.by(version):
             self.host.start_agent()
 
-    def test_a_part_is_fetched_beside_an_old_agent(self):
-        self.beside_old_agent()
-        self.host.run("fetch", self.link, "--only", "b.bin", "-o", self.got)
-        self.assert_files(self.source, self.got, ["b.bin"])
-        self.assert_copies(self.relay, self.source, least=1 / 3, most=0.4)
+    @both_ways
+    def test_a_part_is_fetched_and_then_pinned_whole(self, agent, command):
+        self.beside_agent(agent)
+        with self.by(command):
+            self.host.run("fetch", self.link, "--only", "b.bin", "-o", self.got)
+            self.assert_files(self.source, self.got, ["b.bin"])
+            self.assert_copies(self.relay, self.source, least=1 / 3, most=0.4)
 
-    def test_a_part_is_copied_from_an_old_agent_that_has_the_whole(self):
-        self.beside_old_agent()
-        self.host.run("fetch", self.link, "--store-only")
-        self.stop_seeder()
-        for number, source in enumerate((self.link, self.host.listed()["data"]["id"][:12])):
-            self.host.run("fetch", source, "--only", "b.bin", "-o", f"got{number}")
-            self.assert_files(self.source, self.folder / f"got{number}", ["b.bin"])
+            self.host.run("fetch", self.link, "--store-only")
+            self.host.run("pin", "data")
+            entry = self.host.listed()["data"]
+        self.assertEqual((entry["state"], entry["owners"]), ("complete", ["operator"]))
 
-    def test_an_older_version_is_reused_beside_an_old_agent(self):
-        self.beside_old_agent()
-        self.host.run("fetch", self.link, "--from", self.older_version(self.source), "-o", self.got)
+    @both_ways
+    def test_a_part_is_copied_from_an_agent_that_has_the_whole(self, agent, command):
+        self.beside_agent(agent)
+        with self.by(command):
+            self.host.run("fetch", self.link, "--store-only")
+            self.stop_seeder()
+            for number, source in enumerate((self.link, self.host.listed()["data"]["id"][:12])):
+                self.host.run("fetch", source, "--only", "b.bin", "-o", f"got{number}")
+                self.assert_files(self.source, self.folder / f"got{number}", ["b.bin"])
+
+    @both_ways
+    def test_an_older_version_is_reused(self, agent, command):
+        self.beside_agent(agent)
+        with self.by(command):
+            self.host.run("fetch", self.link, "--from", self.older_version(self.source), "-o", self.got)
         self.assert_files(self.source, self.got)
         self.assert_copies(self.relay, self.source, least=0.5, most=0.56)
 
-    def test_stdout_works_beside_an_old_agent(self):
-        self.beside_old_agent()
+    @both_ways
+    def test_an_updated_copy_is_served_and_its_pin_outlasts_it(self, agent, command):
+        self.beside_agent(agent)
+        copy = self.older_version(self.source)
+        with self.by(command):
+            self.host.run("fetch", self.link, "-o", copy, "--update", "--delete")
+            self.assert_files(self.source, copy)
+            self.assert_copies(self.relay, self.source, least=0.5, most=0.56)
+            self.stop_seeder()
+
+            self.host.run("pin", "data")
+            shutil.rmtree(copy)
+            self.host.run("fetch", self.link, "-o", self.got)
+        self.assert_files(self.source, self.got)
+
+    @both_ways
+    def test_commands_of_both_versions_fetch_to_one_target(self, first, second):
+        source = self.random_folder("source/data", MIB)
+        relay, link = self.serve_link(source, hold_at=MIB)
+        with self.by(first):
+            fetches = [self.host.start_agent().start("fetch", link, "-o", self.got)]
+        wait_until(relay.is_holding, "the first fetch has begun", *fetches)
+        with self.by(second):
+            fetches.append(later := self.host.start("fetch", link, "-o", self.got))
+        later.wait_line(later.err, lambda line: "waiting" in line)
+
+        relay.release()
+        for fetch in fetches:
+            self.assert_fetched(fetch, source, self.got)
+        self.assert_copies(relay, source)
+
+    @both_ways
+    def test_stdout_works(self, agent, command):
+        self.beside_agent(agent)
         file = self.source / "b.bin"
         for source in ((self.link, "--only", "b.bin"), (self.serve_link(file)[1],), (self.serve_url(file).url,)):
-            with open(self.got, "wb") as out:
+            with open(self.got, "wb") as out, self.by(command):
                 self.host.run("fetch", *source, "-o", "-", stdout=out)
             self.assert_files(file, self.got)
 
-    def test_inspect_and_verify_fetch_no_data_beside_an_old_agent(self):
-        self.beside_old_agent()
-        self.assertEqual(self.host.run("inspect", self.link, "--json").json_lines()[0]["name"], "data")
-        self.host.run("verify", self.link, self.source)
-        self.assertEqual(self.host.listed(), {})
+    @both_ways
+    def test_inspect_and_verify_fetch_no_data(self, agent, command):
+        self.beside_agent(agent)
+        with self.by(command):
+            self.assertEqual(self.host.run("inspect", self.link, "--json").json_lines()[0]["name"], "data")
+            self.host.run("verify", self.link, self.source)
+            self.assertEqual(self.host.listed(), {})
         self.assert_copies(self.relay, self.source, least=0, most=0.01)
 
     @needs_fuse
-    def test_a_mount_works_beside_an_old_agent(self):
-        self.beside_old_agent()
+    @both_ways
+    def test_a_mount_works(self, agent, command):
+        self.beside_agent(agent)
         for flags in (("--on-demand",), ()):
-            mount = self.host.mount(self.link, self.at, *flags)
+            with self.by(command):
+                mount = self.host.mount(self.link, self.at, *flags)
             self.assert_files(self.source, self.at)
             self.assertEqual(mount.stop(), OK)
 
     def test_a_follower_works_beside_an_old_agent(self):
         self.start_cluster()
-        self.beside_old_agent()
+        self.beside_agent(OLD)
         wait_release(self.host.follow(self.serve_name(self.source)[1], self.got), 1)
         self.assert_files(self.source, self.got / "current")
         self.assertEqual(self.host.listed()["data"]["state"], "complete")
