@@ -142,7 +142,7 @@ class Grants(Hosts):
             self.assert_fetched(self.pod.start("fetch", grant, "-o", name), self.model, self.folder / name)
         proxy.change = lambda data, down: data.replace(b'"encrypt"', b'"unknown"')
         for grant in (shared, individual):
-            self.assert_refused(self.pod.start("fetch", grant, "-o", "three"), (USAGE, "before 0.8.0"))
+            self.assert_refused(self.pod.start("fetch", grant, "-o", "three"), (USAGE, "before 0.9.0"))
         for secret in (shared[-20:].encode(), individual[-20:].encode(), b"deep/c.bin", (self.model / "b.bin").read_bytes()[1000:1016]):
             self.assertFalse(secret in proxy.recorded)
 

@@ -1,15 +1,17 @@
-"""Programs before 0.8.0 are refused in every role. Both sides name the upgrade step, and nothing is deleted."""
+"""Programs before 0.9.0 are refused in every role. Both sides name the upgrade step, and nothing is deleted."""
 
+import os
 import unittest
 
-from tests.kit.harness import OK, UNREACHABLE, USAGE
+from tests.e2e.cp.cp_agents_test import SOURCE, WithAgents
+from tests.kit.harness import BINARY, FAILED, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, Hosts
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.waiting import wait_until
 
-STEP = "before 0.8.0; upgrade all hosts to 0.8.0 first"
-SHORT = ("--patience", "3")  # every release knows this name
+STEP = "before 0.9.0; upgrade all hosts to 0.9.0 first"
+SHORT = ("--stall-timeout", "3")
 
 
 def output_of(process):
@@ -22,7 +24,8 @@ class OldHost(Host):
 
 
 class Beside(Hosts):
-    commit = "db85a9e"  # 0.7.0
+    commit = "3e1a047"  # 0.8.0
+    old_short = SHORT
 
     @classmethod
     def setUpClass(cls):
@@ -56,7 +59,7 @@ class Peers:
 
     def test_an_old_fetcher(self):
         seeder = self.new.start("seed", self.data)
-        self.assert_names_the_step(self.old.start("fetch", seeder.first_line(), "-o", "got", *SHORT))
+        self.assert_names_the_step(self.old.start("fetch", seeder.first_line(), "-o", "got", *self.old_short))
         seeder.wait_line(seeder.err, lambda line: STEP in line)
         self.assertFalse((self.folder / "got").exists())
 
@@ -98,6 +101,7 @@ class Roles(Peers, Beside):
 
 class FirstRelease(Peers, Beside):
     commit = "1cb07e5"
+    old_short = ("--patience", "3")
 
     def test_an_old_command(self):
         """It asks for no status, and its `list` and `rm` are those of today."""
@@ -137,6 +141,37 @@ class Cluster(Beside):
         self.old.agent.wait_line(self.old.agent.err, lambda line: STEP in line)
         self.assertTrue(holder.listed()["data"]["replica"])
         self.assertEqual(list(self.old.listed()), ["theirs"])
+
+
+class Cp(Beside, WithAgents):
+    def test_an_old_host_as_target_and_as_source(self):
+        self.use_own_p2p("old", self.old_binary)
+        results = self.cp("model", "old,new:", code=FAILED)
+        self.assertIn(STEP, results["old"]["message"])
+        self.assertFalse((self.hosts / "old/model").exists())
+        self.assert_same(self.source, self.hosts / "new/model")
+
+        self.assert_names_the_step(self.start("cp", f"old:{self.source}", "back", "--rsh", self.rsh))
+        self.assertFalse((self.folder / "back/model").exists())
+
+    def test_an_old_host_gets_this_binary_if_it_can_run_it(self):
+        self.login("old", f"PATH={os.path.dirname(self.old_binary)}:$PATH")
+        self.cp("model", "old:")
+        self.assert_same(self.source, self.hosts / "old/model")
+        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+
+    def test_an_old_coordinator(self):
+        """It discards the host's refusal, and so cannot name the step."""
+        self.use_own_p2p("new", BINARY)
+        process = self.start("cp", "model", "new:", "--rsh", self.rsh, binary=self.old_binary)
+        self.assert_refused(process, (FAILED, "new: .*install p2p"))
+        self.assertFalse((self.hosts / "new/model").exists())
+
+    def test_hosts_go_on_without_old_agents(self):
+        self.start_agents([SOURCE, "a"], binary=self.old_binary)
+        self.assert_copied(process := self.start_cp("model", "a:"), "a")
+        self.assertRegex(process.error_text(), "warning: a: copying without the agent and its limits: ")
+        self.assertIn(STEP, process.error_text())
 
 
 if __name__ == "__main__":
