@@ -192,7 +192,7 @@ class Rates(Crowd):
 class SeederOfLastRelease(WithLastRelease, Crowd):
     def test_new_hosts_wait_their_turn_at_a_released_seeder(self):
         with self.by(OLD):
-            self.start_seeder(RATE, "--verbose")
+            self.start_seeder(RATE, "--verbose", chunk_size=LARGE_CHUNK)
         self.start_closed_crowd()
 
         self.assert_all_fetched()
