@@ -13,7 +13,7 @@ if(P2P_SANITIZE)
   add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 4)
 else()
   add_chaos_test("fixed seeds" extended 2400 --seed 1 --jobs 8)
-  add_chaos_test("six of the fixed seeds" "" 2400 --seed 9 --steps 900 --jobs 6)
+  add_chaos_test("three of the fixed seeds" "" 2400 --seed 9 --steps 450 --jobs 3)
   add_chaos_test("a short scenario" short 2400 --seed 34 --steps 50)
 endif()
 

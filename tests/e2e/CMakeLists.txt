@@ -1,11 +1,9 @@
 # End to end: the real binary, real sockets, real files. Python's unittest; each file is one ctest entry.
 # One a line, so that two who add one each do not meet.
 set(topics
-  agent/agent
   agent/event_loop
   agent/grant
   clusters/addresses
-  clusters/gossip
   clusters/keys
   clusters/queries
   clusters/sites
@@ -29,7 +27,6 @@ set(topics
   images/attestations
   images/images_policy
   images/images_setup
-  images/mirror
   images/node_setup
   images/outage_runtimes
   installation/service
@@ -78,11 +75,16 @@ endif()
 set(short content "swarm Swarms" "swarm Resume" "swarm Liars" exit_code url keys "engine Commands" "cp Targets" "applications Hooks"
     "targets Deletes" "private Routes" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
 
+# For `./dev test all`. Each playbook costs seconds of CPU time; CI tests the same rules through deploy.sh.
+set(extended "script_flags Versions" "script_flags Builds" "script_flags Rollbacks" "script_flags SharedPaths")
+
 # `tests` is a file or MODULE.CLASS. By their cost they start before the short tests.
 function(add_e2e_test name tests)
   set(labels e2e)
   if(name IN_LIST short)
     list(APPEND labels short)
+  elseif(name IN_LIST extended)
+    list(APPEND labels extended)
   endif()
   p2p_python_test("e2e: ${name}" ${tests} COST 100)
   set_property(TEST "e2e: ${name}" PROPERTY LABELS ${labels})
@@ -113,8 +115,9 @@ endforeach()
 add_e2e_classes(deploy/applications Hooks Shared Following)
 add_e2e_classes(deploy/kept_releases LinkedFile LinkedFileOfLastRelease LinkedFileOf9568d6f LinkedFileOfdb85a9e LinkedFileOf3e1a047 MissingFiles
                 SlowBefore Messages Owners RepeatedHook EditedFiles FollowerOf3e1a047 SharedPathsOfLastRelease SharedPathsOf3e1a047 SharedArchive)
-add_e2e_classes(deploy/script_flags Scripts Installation Builds Rollbacks SharedPaths)
+add_e2e_classes(deploy/script_flags Scripts Installation Versions Builds Rollbacks SharedPaths)
 add_e2e_classes(deploy/service Restarts Access OtherUser)
+add_e2e_classes(agent/agent Names SeveralPaths Store Stopping OlderVersions Http Commands)
 add_e2e_classes(agent/attempts SameDisk SkippedStore Mounts Followers Access OtherLimits)
 add_e2e_classes(agent/engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)
 add_e2e_classes(agent/idle_lists Peers Requests Versions)
@@ -124,6 +127,7 @@ add_e2e_classes(agent/small_store Fetches Releases BesideLastRelease)
 add_e2e_classes(agent/updated_target Served Mounted NotServed)
 add_e2e_classes(agent/user_paths Unmounting Publishing)
 add_e2e_classes(clusters/access Rotation KeyFile Closing BesideLastRelease StoreOf3e1a047)
+add_e2e_classes(clusters/gossip Contents Lookups Looks Identities ClosedClusters)
 add_e2e_classes(clusters/init Setup Invites Recovery Operators BesideLastRelease)
 add_e2e_classes(clusters/joined Seeding OtherCommands BesideLastRelease)
 add_e2e_classes(clusters/service_store Service)
@@ -151,6 +155,7 @@ add_e2e_classes(images/import Archives Tags Trust BesideLastRelease)
 add_e2e_classes(images/import_retention Rollback Keep Reports)
 add_e2e_classes(images/import_runtimes Runtimes)
 add_e2e_classes(images/import_recipes Recipes)
+add_e2e_classes(images/mirror Registries Tags Refusals Proxies Hubs)
 add_e2e_classes(images/private_images Scope Outages Containerd PlainStorage BesideLastRelease)
 add_e2e_classes(images/running_images Keeping Reports FullDisk)
 add_e2e_classes(images/stored_images References)
@@ -163,7 +168,7 @@ add_e2e_classes(mount/on_demand Reads Failures Sharing Logins)
 add_e2e_classes(object_stores/cloud_store GoogleStorage AzureStorage BesideLastRelease)
 add_e2e_classes(object_stores/credentials Sources BesideLastRelease)
 add_e2e_classes(object_stores/evidence Checksums Advice Refusals RememberedState Workers CopyOfe5ca2ea)
-add_e2e_classes(object_stores/live_objects Peers Changes Damage Missing Producers Resume AccessChecks BesideLastRelease)
+add_e2e_classes(object_stores/live_objects Peers Changes Damage Missing BadResponses Vanishing Producers Resume AccessChecks BesideLastRelease)
 add_e2e_classes(object_stores/logins Aws Gcloud Az Proxies)
 add_e2e_classes(object_stores/narrow_listing AtS3 AtGoogle AtAzure)
 add_e2e_classes(object_stores/origin_cost Requests Access Replicas Mounts Reports)

@@ -24,8 +24,6 @@ SLOW = "100kB/s"  # the copy lasts until the test ends it, or the agent with thi
 
 
 class WithAgents(cp_test.Copies):
-    compresses_binary = False
-
     def setUp(self):
         super().setUp()
         self.agents = {}

@@ -38,7 +38,7 @@ HOME=$home TMPDIR=$home/tmp XDG_STATE_HOME=$home/state XDG_CACHE_HOME=${CACHE:-$
 
 
 class Copies(EndToEnd):
-    compresses_binary = True  # costs a second of CPU time in each test
+    compresses_binary = False  # it costs seconds of CPU time in each test
 
     def setUp(self):
         super().setUp()
@@ -223,8 +223,6 @@ class Targets(Copies):
 
 
 class Habits(Copies):
-    compresses_binary = False
-
     def test_a_target_that_is_one_level_off_is_refused(self):
         self.said("-rpa", "model", "a:srv/")
         self.assertIn("Pass -T", self.said("model/", "a:srv/model/", "--update", code=USAGE))
@@ -352,8 +350,6 @@ class Habits(Copies):
 
 
 class Permissions(Copies):
-    compresses_binary = False
-
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_the_group_of_a_replaced_file_gains_no_access(self):
         self.cp("model", "a:")
@@ -547,8 +543,6 @@ class Permissions(Copies):
 
 
 class Excludes(Copies):
-    compresses_binary = False
-
     def test_an_exclude_with_a_whole_path_deletes_nothing(self):
         result = self.random_file("hosts/a/model/results/one", 10)
         for start in ("~/model", self.source, self.hosts / "*/model"):
@@ -790,6 +784,8 @@ class Sources(Copies):
 
 @unittest.skipUnless(os.geteuid() == 0 and shutil.which("sudo"), "needs root and sudo")
 class Sudo(Copies):
+    compresses_binary = True
+
     """The login is that of nobody, with its own sudoers and root's home in a mount namespace."""
 
     def setUp(self):
@@ -909,6 +905,8 @@ class Ssh(Copies):
 
 
 class Failures(Copies):
+    compresses_binary = True
+
     def test_dead_and_stuck_hosts_delay_no_other(self):
         self.cp(self.source, "first:.")  # caches the binary, which takes long to send if it is sanitized
         results = self.cp(self.source, "dead,stuck[1-11],a:.", "--stall-timeout", "8", code=UNREACHABLE)

@@ -24,8 +24,6 @@ rm logins/$1
 
 
 class ManyHosts(Copies):
-    compresses_binary = False
-
     def setUp(self):
         super().setUp()
         self.file = self.random_file("file", 1000)
@@ -131,8 +129,6 @@ class Limits(ManyHosts):
 
 
 class Uploads(Copies):
-    compresses_binary = False
-
     def test_over_fifty_uploads_of_the_binary_get_one_notice(self):
         # The hosts hang up once they have requested the binary, which saves a gigabyte of copies.
         self.rsh.write_text(f"#!/bin/sh\nprintf '\\np2p-cp: send {os.uname().machine}\\n'; exec head -c 100000 >/dev/null\n")

@@ -38,8 +38,6 @@ awk '/^rchar/ {print $2}' /proc/$$/io >"$HOSTS/read-$host"; exit $code
 
 @needs_root
 class RandomNights(Copies):
-    compresses_binary = False
-
     def check(self, first_seed, own_homes):
         self.rsh.write_text(LOGIN)
         self.env["OWN_HOMES"] = "1" if own_homes else ""
@@ -122,8 +120,6 @@ class RandomNights(Copies):
 
 
 class Explanations(Copies):
-    compresses_binary = False
-
     def text_of(self, *arguments):
         process = self.start(*arguments, "--rsh", self.rsh)
         self.assertEqual(process.wait(), 0, process.error_text())

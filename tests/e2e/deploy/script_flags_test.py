@@ -275,6 +275,8 @@ class Installation(Playbooks):
         self.assertEqual(self.current(), "0")
         self.assertNotIn("changed: ", self.play("release.yml", "rollback.yml", p2p_link=old, p2p_bad=new))
 
+
+class Versions(Playbooks):
     def test_a_host_before_0_9_0_is_refused_before_anything_changes(self):
         self.mock_p2p("programs", "0.8.0 (3e1a047)")
         for playbook in ("release.yml", "rollback.yml", "follow.yml", "cluster.yml", "model.yml"):

@@ -103,6 +103,8 @@ class Registries(Scenario):
         with concurrent.futures.ThreadPoolExecutor(300) as pool:
             self.assertEqual(sum(pool.map(get, range(300))), 300)
 
+
+class Tags(Scenario):
     def test_a_remembered_tag_is_logged_counted_and_optional(self):
         host, strict = self.agent("a"), self.agent("strict", "--no-remembered-tags")
         manifest, blobs = self.upstream.push()
@@ -184,6 +186,8 @@ class Registries(Scenario):
         self.fail_with(503)
         self.pull(holders[1], manifest, blobs)
 
+
+class Refusals(Scenario):
     def test_any_refusal_ends_anonymous_access_to_stored_layers(self):
         host = self.agent("a")
         manifest, blobs = self.upstream.push()
@@ -219,6 +223,8 @@ class Registries(Scenario):
                 self.fail_with(503)
                 self.assertEqual(self.get(host, "manifests/v1").status, 503 if is_withdrawn else 200)
 
+
+class Proxies(Scenario):
     def test_the_page_of_a_proxy_replaces_no_tag(self):
         host, image = self.agent("a"), self.upstream.push()
         self.pull(host, *image)

@@ -558,11 +558,13 @@ class Damage(Live):
         self.assertLess(self.s3.sent, self.total() + OBJECT + 2 * GAP)
 
 
-class Missing(Live):
+class WithSmallObject(Live):
     def setUp(self):
         super().setUp()
         self.put("d/2.json", os.urandom(5000))
 
+
+class Missing(WithSmallObject):
     @cases(ALONE, AGENT, (True, ("--store-only",)))
     def test_an_object_that_is_listed_but_not_found_fails_the_fetch(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")
@@ -598,6 +600,8 @@ class Missing(Live):
         self.on_read["d/new"] = lambda request: bool((self.on_read.pop("d/new"), request.reply(404, NO_SUCH_KEY)))
         self.sync(self.host(agent))
 
+
+class BadResponses(WithSmallObject):
     @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"),
            (etag_of(b"old") + "\r\nLast-Modified: Thu, 01 Jan 1970 00:00:01 GMT", b"old"))
     def test_the_page_of_a_gateway_is_no_new_version(self, etag, page):
@@ -668,6 +672,8 @@ class Missing(Live):
         self.s3.respond = respond
         self.sync(self.host())
 
+
+class Vanishing(WithSmallObject):
     @cases(ALONE, AGENT)
     def test_a_part_that_is_compacted_again_and_again_is_followed(self, agent, _):
         def compact(number):

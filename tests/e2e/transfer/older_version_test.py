@@ -291,7 +291,6 @@ class Faults(Updates):
 class SmallChanges(Updates, Copies):
     """Four small files are edited, one is added, and 32 KiB are inserted into a binary. The source has only the new version."""
 
-    compresses_binary = False
     # This is twice the bytes that have changed, with the edited files counted whole.
     MOST = 2 * (32 + 5 * 3) * KIB
 
