@@ -71,9 +71,9 @@ if(NOT P2P_SANITIZE AND NOT P2P_STATIC_FAILURES)
   list(APPEND topics installation/package installation/portability) # of the binary that is shipped
 endif()
 
-# For `./dev test`: the main jobs, and the guarantees whose loss would cost most. Each takes seconds.
+# For `./dev test`: the main jobs, and the guarantees whose loss would cost most. Each takes under a minute.
 set(short content "swarm Swarms" "swarm Resume" "swarm Liars" exit_code url keys "engine Commands" "cp Targets" "applications Hooks"
-    "targets Deletes" "private Routes" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
+    release "targets Deletes" "private Routes" "private Excludes" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
 
 # For `./dev test all`. Each playbook costs seconds of CPU time; CI tests the same rules through deploy.sh.
 set(extended "script_flags Versions" "script_flags Builds" "script_flags Rollbacks" "script_flags SharedPaths")
