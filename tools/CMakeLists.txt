@@ -21,6 +21,7 @@ add_executable(p2p
   p2p/grant_port.cc
   p2p/host_setup.cc
   p2p/joined_cluster.cc
+  p2p/kept_manifests.cc
   p2p/json_output.cc
   p2p/limit_options.cc
   p2p/main.cc
@@ -41,7 +42,7 @@ add_executable(p2p
   p2p/diagnostics/hosts_command.cc
   p2p/diagnostics/lookup_view.cc
   p2p/diagnostics/query_commands.cc
-  p2p/releases/current_cuts.cc
+  p2p/releases/current_id.cc
   p2p/releases/deploy_command.cc
   p2p/releases/deploy_options.cc
   p2p/releases/follow_command.cc
@@ -81,7 +82,9 @@ add_executable(p2p
   p2p/transfer/concurrent_mount.cc
   p2p/transfer/cp_command.cc
   p2p/transfer/cp_host_command.cc
+  p2p/transfer/cp_report.cc
   p2p/transfer/cp_run.cc
+  p2p/transfer/cp_stage.cc
   p2p/transfer/fetch_command.cc
   p2p/transfer/fetch_progress.cc
   p2p/transfer/inspect_command.cc

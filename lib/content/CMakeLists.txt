@@ -8,7 +8,10 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
+  exclude_check.cc
+  exclude_list.cc
   file_cuts.cc
+  group_marks.cc
   invite.cc
   layout.cc
   link.cc

@@ -6,12 +6,12 @@
 
 namespace p2p {
 
-// The policy for files and folders that other users cannot read; see
+// The choice of --private, for files and folders that other users cannot read; see
 // content/private_entries.h. An archive has its modes instead.
 enum class PrivateEntries {
-  kKeep,    // they are marked
-  kOpen,    // copies get the usual modes
-  kRefuse,  // the walk fails, unless it is only the top folder, which is then not marked
+  kKeep,    // a source marks them; a receiver closes the existing ones too
+  kOpen,    // new copies of them get the usual modes
+  kRefuse,  // an error, unless it is only the top folder, which is then not marked
 };
 
 // TreeOptions: which files below a path become a content, whether their metadata does, and how they
@@ -24,6 +24,7 @@ struct TreeOptions {
   // Unset in the records of 0.8.0 and before, which open them.
   std::optional<PrivateEntries> private_entries = std::nullopt;
   bool records_excludes = false;  // fills Manifest::excludes for a folder
+  bool marks_groups = false;      // else each private path is marked as its owner's
   bool operator==(const TreeOptions&) const = default;
 };
 

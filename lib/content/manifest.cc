@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "content/group_marks.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
 #include "content/private_entries.h"
@@ -31,7 +32,7 @@ Status check_fields(const Entry& entry, NameRules rules) {
   if (!entry.is_file() && entry.size_bytes != 0)
     return bad_manifest(about() + "has a size but is not a file");
   if (entry.kind == Entry::Kind::kSymlink) {
-    if (entry.is_private) return bad_manifest(about() + "is a private symlink");
+    if (entry.is_private()) return bad_manifest(about() + "is a private symlink");
     const Status target = check_symlink_target(entry.target, rules);
     return target ? target : bad_manifest(about() + target.error().message);
   }
@@ -105,14 +106,13 @@ Status check_chunks_named(const Manifest& manifest) {
 Status check_private_marks(const Manifest& manifest) {
   if (manifest.archive && has_private_marks(manifest))
     return bad_manifest("an archive has modes, and no private marks");
-  const std::vector<std::uint32_t>& marked = manifest.private_folders;
+  const auto& marked = manifest.private_folders;
   if (marked.empty()) return {};
 
-  if (std::ranges::adjacent_find(marked, std::greater_equal()) != marked.end())
-    return bad_manifest("the private folders are not sorted");
   const std::size_t folders = parent_folders(manifest).size();
   if (folders > kMaxArchiveFolders) return over_limit("folders", folders, kMaxArchiveFolders);
-  return marked.back() < folders ? Status() : bad_manifest("a private folder does not exist");
+  return marked.rbegin()->first < folders ? Status()
+                                          : bad_manifest("a private folder does not exist");
 }
 
 Status check_excludes(const Manifest& manifest) {
@@ -181,6 +181,11 @@ Layout Manifest::layout() const {
 }
 
 std::uint32_t version_of(const Manifest& manifest) {
+  if (const std::string marks = encode_group_marks(manifest); !marks.empty()) {
+    std::vector<std::string> all = manifest.excludes;
+    all.push_back(marks);
+    return manifest.root == Manifest::Root::kFolder && parse_excludes(all) ? 5 : 6;
+  }
   if (has_private_marks(manifest) || !manifest.excludes.empty()) return 5;
   if (manifest.cuts) return 4;
   if (manifest.archive) return 3;

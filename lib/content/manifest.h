@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <utility>
@@ -17,11 +18,14 @@
 namespace p2p {
 
 // The newest version of the format that this program reads and writes.
-inline constexpr std::uint32_t kManifestVersion = 5;
+inline constexpr std::uint32_t kManifestVersion = 6;
 inline constexpr std::size_t kMaxEntries = 10'000'000;
 // Up to this, a manifest is taken to fit into memory.
 inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
 inline constexpr std::uint64_t kMaxContentBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
+
+// Who can read a path, from the widest audience to the narrowest; see content/private_entries.h.
+enum class Audience : std::uint8_t { kEverybody, kGroup, kOwner };
 
 struct Entry {
   // The numbers stand in the encoding.
@@ -30,8 +34,9 @@ struct Entry {
   std::string path;              // check_path; empty for the one entry of a single file
   std::uint64_t size_bytes = 0;  // files only
   std::string target;            // symlinks only
-  bool is_private = false;       // see content/private_entries.h
+  Audience audience = Audience::kEverybody;
 
+  bool is_private() const { return audience != Audience::kEverybody; }
   bool is_file() const { return kind == Kind::kFile || kind == Kind::kExecutable; }
   bool operator==(const Entry&) const = default;
 };
@@ -49,9 +54,9 @@ struct Manifest {
   std::optional<Archive> archive = std::nullopt;
   // With them, paths and symlink targets may have any bytes that Linux allows.
   std::optional<ChunkCuts> cuts = std::nullopt;
-  // Ascending positions in parent_folders(); see content/private_entries.h.
-  std::vector<std::uint32_t> private_folders = {};
-  // The patterns that `seed` has applied to a folder. An update does not delete what they match.
+  // By their positions in parent_folders(). None is for everybody.
+  std::map<std::uint32_t, Audience> private_folders = {};
+  // The patterns that the source has applied to a folder. No route deletes what they match.
   std::vector<std::string> excludes = {};
 
   Layout layout() const;
@@ -59,8 +64,9 @@ struct Manifest {
 };
 
 // A manifest has the first version that can say what it holds, so that there is one encoding, and
-// one id, for each content: 5 with private marks or excludes; 4 with cuts; 3 with an archive; 2
-// where a name has a backslash, which version 1 refuses; else 1.
+// one id, for each content: 6 with marks for a group that do not fit into version 5; 5 with private
+// marks or excludes; 4 with cuts; 3 with an archive; 2 where a name has a backslash, which version
+// 1 refuses; else 1.
 std::uint32_t version_of(const Manifest& manifest);
 
 // Everything the format demands; decode_manifest has called it, and encode_manifest relies on it.

@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/fields.h"
+#include "content/group_marks.h"
 #include "content/manifest.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
@@ -19,6 +20,32 @@ constexpr std::uint64_t kMarksVersion = 5;
 // Added to the kind of a private entry.
 constexpr unsigned kPrivateKind = 4;
 
+// The private folders and the excludes, as they are encoded.
+struct MarkFields {
+  std::vector<std::uint32_t> folders;
+  std::vector<std::string> excludes;  // see content/group_marks.h
+};
+
+MarkFields mark_fields_of(const Manifest& manifest) {
+  MarkFields marks{{}, manifest.excludes};
+  for (const auto& [folder, audience] : manifest.private_folders) marks.folders.push_back(folder);
+  if (std::string groups = encode_group_marks(manifest); !groups.empty())
+    marks.excludes.insert(marks.excludes.begin(), std::move(groups));
+  return marks;
+}
+
+Status set_mark_fields(Manifest& manifest, MarkFields marks) {
+  if (std::ranges::adjacent_find(marks.folders, std::greater_equal()) != marks.folders.end())
+    return malformed_error("manifest: the private folders are not sorted");
+  for (const std::uint32_t folder : marks.folders)
+    manifest.private_folders.emplace_hint(manifest.private_folders.end(), folder, Audience::kOwner);
+
+  manifest.excludes = std::move(marks.excludes);
+  if (!manifest.excludes.empty() && apply_group_marks(manifest.excludes.front(), manifest))
+    manifest.excludes.erase(manifest.excludes.begin());
+  return {};
+}
+
 // The keys are exactly these, in this order. Returns the name of the value for errors.
 std::string key_field(auto& fields, const std::string& key) {
   std::string read = key;
@@ -30,12 +57,12 @@ std::string key_field(auto& fields, const std::string& key) {
 
 template <typename Fields>
 void entry_fields(Fields& fields, auto& entry, bool has_marks) {
-  unsigned kind = static_cast<unsigned>(entry.kind) + (entry.is_private ? kPrivateKind : 0);
+  unsigned kind = static_cast<unsigned>(entry.kind) + (entry.is_private() ? kPrivateKind : 0);
   fields.number(kind, (has_marks ? 2 * kPrivateKind : kPrivateKind) - 1,
                 "kind of a manifest entry");
   if constexpr (Fields::kReads) {
     entry.kind = static_cast<Entry::Kind>(kind % kPrivateKind);
-    entry.is_private = kind >= kPrivateKind;
+    entry.audience = kind >= kPrivateKind ? Audience::kOwner : Audience::kEverybody;
   }
   fields.text(entry.path, kMaxPathBytes, "path of a manifest entry");
   if (entry.kind == Entry::Kind::kSymlink)
@@ -59,7 +86,7 @@ void chunk_field(auto& fields, auto& chunk_bytes, auto& lengths) {
 // Released versions check the keys before the version. So all that came after version 2 has no key
 // of its own, and their error names the version.
 template <typename Fields>
-void root_field(Fields& fields, auto& manifest, auto& archive, bool has_marks) {
+void root_field(Fields& fields, auto& manifest, auto& archive, auto& marks, bool has_marks) {
   const std::string field = key_field(fields, "root");
   if (!has_marks && !fields.is_next(FieldType::kArray, archive.has_value()))
     return fields.number(manifest.root, Manifest::Root::kFolder, field);
@@ -72,15 +99,15 @@ void root_field(Fields& fields, auto& manifest, auto& archive, bool has_marks) {
       if (!has_marks || !metadata.empty()) archive = metadata;
     if (!has_marks) return;
 
-    fields.packed(manifest.private_folders, kMaxArchiveFolders, field);
-    fields.list(manifest.excludes, kMaxExcludes, field,
-                [&](auto& pattern) { fields.text(pattern, kMaxExcludeBytes, field); });
+    fields.packed(marks.folders, kMaxArchiveFolders, field);
+    fields.list(marks.excludes, kMaxExcludes + 1, field,
+                [&](auto& pattern) { fields.text(pattern, kMaxManifestBytes, field); });
   });
 }
 
 // `archive` is the encoding of the manifest's, and `lengths` are those of its cuts.
 void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive, auto& lengths,
-                     const auto& before_entries) {
+                     auto& marks, const auto& before_entries) {
   fields.map(kKeys, "manifest");
   fields.numbers(key_field(fields, "v"), version);
   fields.check(version >= 1 && version <= kManifestVersion, "manifest",
@@ -88,7 +115,7 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
                             kManifestVersion, "); upgrade p2p"));
   fields.text(manifest.name, kMaxComponentBytes, key_field(fields, "name"));
   const bool has_marks = version >= kMarksVersion;
-  root_field(fields, manifest, archive, has_marks);
+  root_field(fields, manifest, archive, marks, has_marks);
   chunk_field(fields, manifest.chunk_bytes, lengths);
   const std::string entries = key_field(fields, "entries");
   before_entries(entries);
@@ -102,9 +129,9 @@ auto fields_to_write(const Manifest& manifest) {
   const std::uint64_t version = version_of(manifest);
   auto archive = manifest.archive ? std::optional(encode_archive(*manifest.archive)) : std::nullopt;
   auto lengths = manifest.cuts ? std::optional(manifest.cuts->lengths()) : std::nullopt;
-  return [&manifest, version, archive = std::move(archive),
-          lengths = std::move(lengths)](FieldWriter& fields) {
-    manifest_fields(fields, manifest, version, archive, lengths, [](const std::string&) {});
+  return [&manifest, version, archive = std::move(archive), lengths = std::move(lengths),
+          marks = mark_fields_of(manifest)](FieldWriter& fields) {
+    manifest_fields(fields, manifest, version, archive, lengths, marks, [](const std::string&) {});
   };
 }
 
@@ -144,9 +171,10 @@ Result<Manifest> decode_manifest(ByteView bytes) {
   std::uint64_t version = 0;
   std::optional<ByteView> archive;
   std::optional<std::vector<std::uint32_t>> lengths;
+  MarkFields marks;
   Status fits;
   const Status decoded = FieldReader::decode(bytes, "manifest", [&](FieldReader& fields) {
-    manifest_fields(fields, manifest, version, archive, lengths, [&](const std::string& field) {
+    manifest_fields(fields, manifest, version, archive, lengths, marks, [&](const auto& field) {
       const std::size_t entries = fields.next_list_size(kMaxEntries);
       fits = check_manifest_memory(entries, bytes.size(), own_resources().memory_bytes);
       fields.check(fits && entries * kMinEntryBytes <= bytes.size(), field, "truncated");
@@ -155,6 +183,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
   P2P_TRY(fits);
   P2P_TRY(decoded);
 
+  P2P_TRY(set_mark_fields(manifest, std::move(marks)));
   if (lengths) manifest.cuts.emplace(*lengths);
   if (archive) P2P_SET(manifest.archive, decode_archive(*archive, manifest));
   P2P_TRY(validate_manifest(manifest));

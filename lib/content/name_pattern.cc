@@ -8,9 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_split.h"
-#include "base/plain_text.h"
 #include "base/shell_word.h"
-#include "base/text.h"
 #include "content/path_rules.h"
 
 namespace p2p {
@@ -18,7 +16,14 @@ namespace {
 
 constexpr std::string_view kAnyFolders = "**";
 
+constexpr const char* kSpecialCharacters = "*?[\\";
+
+// Most patterns are a name or an extension, and a tree's .gitignore files may have thousands.
 bool matches_name(const std::string& pattern, std::string_view name) {
+  const std::size_t last_special = pattern.find_last_of(kSpecialCharacters);
+  if (last_special == std::string::npos) return pattern == name;
+  if (last_special == 0 && pattern[0] == '*')
+    return name.ends_with(std::string_view(pattern).substr(1));
   return fnmatch(pattern.c_str(), std::string(name).c_str(), 0) == 0;
 }
 
@@ -48,28 +53,7 @@ bool matches_path(const std::vector<std::string>& pattern, std::string_view path
   return next == pattern.size();
 }
 
-// A space that a backslash escapes stays.
-std::string_view without_trailing_spaces(std::string_view line) {
-  std::size_t end = 0;
-  for (std::size_t i = 0; i < line.size(); ++i) {
-    if (line[i] == ' ') continue;
-    if (line[i] == '\\') ++i;
-    end = i + 1;
-  }
-  return line.substr(0, end);
-}
-
 bool is_unprintable(char c) { return c < ' ' || c > '~'; }
-
-// --delete refuses a pattern with a plain comma, which may be meant as a list.
-std::string literal_pattern(std::string_view text) {
-  std::string pattern;
-  for (const char c : text) {
-    if (c == '\\' || c == '*' || c == '?' || c == '[' || c == ',') pattern += '\\';
-    pattern += c;
-  }
-  return pattern;
-}
 
 // The brackets keep the shell from dropping a final newline.
 std::string printf_word(const std::string& pattern) {
@@ -107,6 +91,7 @@ Result<NamePattern> NamePattern::parse(std::string_view text) {
   if (rest.empty()) return refuse("is empty");
   if (rest.size() > kMaxPathBytes) return refuse("exceeds the maximum path length");
   if (!from_root) pattern.components_.emplace_back(kAnyFolders);
+  if (from_root) pattern.literal_start_ = rest.substr(0, rest.find_first_of(kSpecialCharacters));
   std::vector<std::string> components = absl::StrSplit(std::string(rest), '/');
   for (std::string& component : components) {
     if (component.empty() || component == "." || component == "..")
@@ -123,7 +108,7 @@ Result<NamePattern> NamePattern::parse(std::string_view text) {
 }
 
 bool NamePattern::matches(std::string_view path, bool is_folder) const {
-  if (folders_only_ && !is_folder) return false;
+  if ((folders_only_ && !is_folder) || !path.starts_with(literal_start_)) return false;
   // By far the most: one name, at any depth.
   if (components_.size() == 2 && components_.front() == kAnyFolders)
     return matches_name(components_[1], path.substr(path.rfind('/') + 1));
@@ -137,6 +122,10 @@ Result<NamePatterns> NamePatterns::parse(const std::vector<std::string>& texts) 
     all.patterns_.push_back(std::move(pattern));
   }
   return all;
+}
+
+void NamePatterns::insert(std::size_t position, NamePattern pattern) {
+  patterns_.insert(patterns_.begin() + static_cast<std::ptrdiff_t>(position), std::move(pattern));
 }
 
 bool NamePatterns::match_itself(std::string_view path, bool is_folder) const {
@@ -159,20 +148,6 @@ bool NamePatterns::match(std::string_view path, bool is_folder) {
          match_itself(path, is_folder);
 }
 
-Result<std::vector<std::string>> parse_ignore_file(std::string_view bytes) {
-  if (bytes.size() > kMaxIgnoreFileBytes)
-    return limit_error("it is larger than ", kMaxIgnoreFileBytes, " bytes");
-  P2P_ASSIGN(const std::string text, plain_text(bytes));
-  std::vector<std::string> patterns;
-  for (std::string_view rest = text; !rest.empty();) {
-    std::string_view line = take_until(rest, '\n');
-    if (line.ends_with('\r')) line.remove_suffix(1);
-    line = without_trailing_spaces(line);
-    if (!line.starts_with('#') && NamePattern::parse(line)) patterns.emplace_back(line);
-  }
-  return patterns;
-}
-
 Result<NamePatterns> parse_excludes(const std::vector<std::string>& patterns) {
   std::size_t bytes = 0;
   for (const std::string& pattern : patterns) bytes += pattern.size();
@@ -181,6 +156,16 @@ Result<NamePatterns> parse_excludes(const std::vector<std::string>& patterns) {
                        " bytes exceed the limit of ", kMaxExcludes, " patterns or ",
                        kMaxExcludeBytes, " bytes; use wildcards");
   return NamePatterns::parse(patterns);
+}
+
+// A plain comma may be meant as a list; see content/exclude_check.h.
+std::string literal_pattern(std::string_view text) {
+  std::string pattern;
+  for (const char c : text) {
+    if (c == '\\' || c == '*' || c == '?' || c == '[' || c == ',') pattern += '\\';
+    pattern += c;
+  }
+  return pattern;
 }
 
 std::string exclude_argument(std::string_view path, bool is_negated) {

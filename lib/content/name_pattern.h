@@ -29,6 +29,7 @@ class NamePattern {
 
  private:
   std::vector<std::string> components_;  // "**": any number of folders
+  std::string literal_start_;            // of every path that matches
   bool folders_only_ = false;
   bool is_negated_ = false;
 };
@@ -40,6 +41,8 @@ class NamePatterns {
  public:
   static Result<NamePatterns> parse(const std::vector<std::string>& texts);
   bool empty() const { return patterns_.empty(); }
+  // Not between calls of match(), which remembers results.
+  void insert(std::size_t position, NamePattern pattern);
   bool match(std::string_view path, bool is_folder);
   // Ignores the folders above the path, for a walk that does not enter matching folders.
   bool match_itself(std::string_view path, bool is_folder) const;
@@ -52,20 +55,15 @@ class NamePatterns {
   bool last_matched_ = false;
 };
 
-// The patterns of --exclude and --exclude-from.
-
-// These limits cover all patterns together, which must fit in one request to an agent.
+// These limits cover all excludes together, which must fit in one request to an agent.
 inline constexpr std::size_t kMaxExcludes = 10'000;
 inline constexpr std::size_t kMaxExcludeBytes = 256 * 1024;
-// Including comments.
-inline constexpr std::size_t kMaxIgnoreFileBytes = 1024 * 1024;
-
-// The patterns of a file in the syntax of gitignore(5), without those that no path can match.
-// kLimit, or kMalformed if it is no text.
-Result<std::vector<std::string>> parse_ignore_file(std::string_view bytes);
 
 // kUsage for a pattern that no path can match, kLimit.
 Result<NamePatterns> parse_excludes(const std::vector<std::string>& patterns);
+
+// The pattern that matches only this text.
+std::string literal_pattern(std::string_view text);
 
 // A word for a POSIX shell, free of control characters: the pattern that matches `path`, which need
 // not be valid, and no other path. With a final '/', it matches only a folder.

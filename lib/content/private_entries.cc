@@ -12,12 +12,12 @@ namespace {
 // `folder` is a position in parent_folders().
 bool is_closed_folder(const Manifest& manifest, std::size_t folder) {
   if (manifest.archive) return (plain_mode(manifest.archive->folders[folder]) & S_IXOTH) == 0;
-  return std::ranges::binary_search(manifest.private_folders, folder);
+  return mark_of_folder(manifest, folder) != Audience::kEverybody;
 }
 
 bool is_private_itself(const Manifest& manifest, std::size_t entry) {
   if (manifest.archive) return (plain_mode(manifest.archive->entries[entry]) & S_IROTH) == 0;
-  return manifest.entries[entry].is_private;
+  return manifest.entries[entry].is_private();
 }
 
 // Spares most contents the listing of their folders.
@@ -33,31 +33,32 @@ bool has_private_marks(const Manifest& manifest) {
          std::ranges::any_of(manifest.entries, &Entry::is_private);
 }
 
-std::vector<std::string_view> marked_below_top(const Manifest& manifest) {
-  std::vector<std::string_view> paths;
+std::map<std::string_view, Audience> marks_below_top(const Manifest& manifest) {
+  std::map<std::string_view, Audience> marks;
   const std::vector<std::string_view> folders = folders_that_may_be_closed(manifest);
-  for (const std::uint32_t folder : manifest.private_folders)
-    if (folder > 0 && folder < folders.size()) paths.push_back(folders[folder]);
+  for (const auto& [folder, audience] : manifest.private_folders)
+    if (folder > 0 && folder < folders.size()) marks.emplace(folders[folder], audience);
   for (const Entry& entry : manifest.entries)
-    if (entry.is_private) paths.push_back(entry.path);
-
-  std::ranges::sort(paths);
-  return paths;
+    if (entry.is_private()) marks.emplace(entry.path, entry.audience);
+  return marks;
 }
 
-bool has_private_top(const Manifest& manifest) {
-  return !manifest.private_folders.empty() && manifest.private_folders.front() == 0;
+Audience mark_of_folder(const Manifest& manifest, std::size_t folder) {
+  const auto mark = manifest.private_folders.find(static_cast<std::uint32_t>(folder));
+  return mark == manifest.private_folders.end() ? Audience::kEverybody : mark->second;
 }
 
-void set_private_top(Manifest& manifest, bool is_private) {
-  std::vector<std::uint32_t>& marked = manifest.private_folders;
-  std::erase(marked, 0U);
-  if (is_private && manifest.root == Manifest::Root::kFolder) marked.insert(marked.begin(), 0);
+bool has_private_top(const Manifest& manifest) { return manifest.private_folders.contains(0); }
+
+void set_top_mark(Manifest& manifest, Audience audience) {
+  manifest.private_folders.erase(0);
+  if (audience != Audience::kEverybody && manifest.root == Manifest::Root::kFolder)
+    manifest.private_folders.emplace(0, audience);
 }
 
-void remove_private_marks(Manifest& manifest) {
-  manifest.private_folders.clear();
-  for (Entry& entry : manifest.entries) entry.is_private = false;
+void set_all_marks(Manifest& manifest, Audience audience) {
+  for_each_mark(manifest, [&](Audience& mark) { mark = audience; });
+  if (audience == Audience::kEverybody) manifest.private_folders.clear();
 }
 
 std::vector<bool> private_entries(const Manifest& manifest) {

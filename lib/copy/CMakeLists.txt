@@ -7,7 +7,7 @@ add_library(p2p_copy_core STATIC
   host_list.cc
   login_queue.cc
   round_tracker.cc
-  rsync_patterns.cc
+  several_sources.cc
   shell_errors.cc
   source_limits.cc
 )
@@ -15,13 +15,13 @@ target_link_libraries(p2p_copy_core PUBLIC p2p_net)
 
 add_library(p2p_copy STATIC
   bootstrap.cc
-  exclude_checks.cc
   host/host.cc
   host/route.cc
   host/sources.cc
   host/target.cc
   host/targets.cc
   jump_host.cc
+  listed_source.cc
   live_source.cc
   location.cc
   remote_shell.cc

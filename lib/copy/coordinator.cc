@@ -5,6 +5,7 @@
 #include <tuple>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -17,6 +18,7 @@ namespace {
 
 // At the source, the number of a stream has that of its host in these upper bits.
 constexpr int kHostShift = 32;
+constexpr std::size_t kObjectsPieceBytes = kMaxFramePayloadBytes / 8;
 
 // A file that the user has named is copied in spite of --exclude-from.
 std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source) {
@@ -36,10 +38,11 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.doubts = seed.doubts;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.
   const bool defers_deletions = source.is_folder && !source.round.is_last();
-  if ((job.placement.deletes || job.overwrite) && !defers_deletions)
+  const bool keeps_excluded = !job.placement.deletes_excluded;
+  if ((job.placement.deletes || job.overwrite) && keeps_excluded && !defers_deletions)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
   const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
-  const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0;
+  const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0 || seed.gitignore;
   if (job.overwrite && (job.dry_run || has_patterns || has_rounds)) {
     job.overwrite = false;
     job.placement.updates = job.placement.deletes = true;
@@ -115,6 +118,11 @@ void Coordinator::on_ready(std::size_t number, Time now) {
 
   logins_.on_ready(number);
   members_[number].state = State::kReady;
+  const std::string_view objects = number > 0 && plan_.objects ? text_of(*plan_.objects) : "";
+  for (std::size_t at = 0; at < objects.size(); at += kObjectsPieceBytes)
+    send(
+        number,
+        frame_of(Objects{absl::Base64Escape(std::string(objects.substr(at, kObjectsPieceBytes)))}));
   if (number > 0) send_jobs(number, now);
   if (number == 0)
     for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));
@@ -183,6 +191,8 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
                                                 ", and one would replace the other"});
   if (seeding.index != seeded_.size())
     return on_closed(0, malformed_error("the source has numbered its contents wrongly"));
+  if (plan_.seeds.front().gitignore && !seeding.gitignore)
+    return on_closed(0, usage_error("the p2p there lacks --gitignore; upgrade it"));
   RoundTracker& source = seeded_.emplace_back(seeding, members_.size() - 1);
   for (std::size_t number = 1; number < logins_.started(); ++number)
     if (members_[number].state == State::kClosed) source.on_lost(number);
@@ -340,7 +350,7 @@ Result<std::vector<Done>> Coordinator::outcome_of(std::size_t host) const {
           "kept the earlier copy of " + name_files(done.kept) +
           ", since a file that is being written without appending may only extend it");
     if (!round.empty_or_binary.empty() && !plan_.fetch.dry_run)
-      writing.push_back("open for writing, and empty or binary, so perhaps half saved: " +
+      writing.push_back("open for writing, and binary, so perhaps half saved: " +
                         round.empty_or_binary);
 
     if (round.spared_extensions.empty() && round.deletions_stopped_by.empty())

@@ -37,6 +37,7 @@ class Coordinator {
     FetchJob fetch;    // without what depends on the source
     Duration timeout;  // for a silent participant; 0: none
     LoginRules logins = {};
+    std::shared_ptr<const Bytes> objects = nullptr;  // encoded, for FetchJob::listed
   };
   struct Handlers {
     std::function<void(std::size_t)> start, kill;

@@ -16,6 +16,8 @@ namespace {
 
 constexpr std::size_t kMaxRangeDigits = 9;
 
+constexpr const char* kHowToSetPort = "set ssh's port by -P, or in ~/.ssh/config";
+
 Error invalid_host(std::string_view pattern, const char* why) {
   return usage_error("invalid host '", std::string(pattern.substr(0, kMaxHostNameBytes)),
                      "': ", why);
@@ -64,8 +66,7 @@ Status check_host_name(const std::string& name) {
   if (host == name.size() || host == 1) return invalid_host(name, "its name or user is empty");
   if (name.front() == '-' || name[host] == '-' || !std::ranges::all_of(name, is_plain))
     return invalid_host(name, "a name has letters, digits and . _ - @, and starts with no dash");
-  if (std::ranges::count(name, ':') == 1)
-    return invalid_host(name, "set ssh's port by -P, or in ~/.ssh/config");
+  if (std::ranges::count(name, ':') == 1) return invalid_host(name, kHowToSetPort);
   return {};
 }
 
@@ -115,6 +116,12 @@ std::string host_ranges(const std::vector<std::string>& names) {
         absl::StrCat(around.first, is_one ? "" : "[", numbers, is_one ? "" : "]", around.second));
   }
   return absl::StrJoin(parts, ",");
+}
+
+Status check_no_port(const RemotePath& remote) {
+  const std::size_t end = remote.path.find_first_not_of("0123456789");
+  if (end == 0 || end == std::string::npos || remote.path[end] != ':') return {};
+  return invalid_host(remote.hosts + ":" + remote.path.substr(0, end), kHowToSetPort);
 }
 
 Status HostList::add(std::string_view list) {

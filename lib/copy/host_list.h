@@ -20,6 +20,8 @@ struct RemotePath {
 };
 // Splits HOSTS:PATH at the first colon outside of brackets. Nothing if a slash comes first.
 std::optional<RemotePath> split_remote_path(std::string_view text);
+// Refuses HOST:PORT:PATH, which would be a relative path that begins with the port.
+Status check_no_port(const RemotePath& remote);
 
 // The names as one list with ranges, which HostList::add() reads.
 std::string host_ranges(const std::vector<std::string>& names);

@@ -16,6 +16,7 @@
 #include "os/temp_folder.h"
 #include "storage/files/folders.h"
 #include "storage/scan/changing_file.h"
+#include "storage/scan/source_excludes.h"
 
 namespace p2p::copy {
 namespace {
@@ -24,8 +25,8 @@ bool stops_deletions(const VersionTrust& trust) {
   return trust.spares == VersionTrust::Spares::kAll;
 }
 
-bool is_empty_or_binary(const VersionTrust& trust) {
-  return trust.writing == VersionTrust::Writing::kEmptyOrBinary;
+bool is_binary(const VersionTrust& trust) {
+  return trust.writing == VersionTrust::Writing::kBinary;
 }
 
 // A manifest's own name reaches trackers and lists, so its rules stay strict.
@@ -110,19 +111,29 @@ Result<LiveSource::Offer> LiveSource::first() {
   const std::filesystem::path path = expand_home(job_.path);
   name_ = job_.name.empty() ? typed_name(path) : job_.name;
   if (name_.empty()) name_ = real_path(path).value_or("").filename();
-  const ScanOptions how{.job = hashing_,
-                        .name = portable_name(name_),
-                        .tree = job_.tree,
-                        .on_refused = net::log_warn<std::string>};
+  const std::string rsync_name = job_.has_slash || job_.is_one_of_several ? "" : name_;
+  P2P_ASSIGN(const SourceExcludes excludes,
+             source_excludes({path}, {job_.tree.excludes, job_.gitignore, job_.tree.dereference,
+                                      rsync_name, job_.doubts}));
+  for (const std::string& warning : excludes.warnings) net::log_warn(warning);
+  const auto record_excludes = [&](Manifest& manifest) {
+    if (manifest.root == Manifest::Root::kFile) return;
+    manifest.excludes = job_.link_excludes;
+    std::ranges::copy(excludes.patterns, std::back_inserter(manifest.excludes));
+  };
+
+  ScanOptions how{.job = hashing_,
+                  .name = portable_name(name_),
+                  .tree = job_.tree,
+                  .on_refused = net::log_warn<std::string>};
+  how.tree.excludes = excludes.patterns;
   const auto use = job_.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
   // Only the download of a link or URL can lack an archive, and no other program writes to that.
   if (!job_.tree.archive) {
     P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use));
-    if (!job_.link_excludes.empty()) {
-      auto manifest = std::make_shared<Manifest>(*scan.manifest);
-      manifest->excludes = job_.link_excludes;
-      scan.manifest = std::move(manifest);
-    }
+    auto manifest = std::make_shared<Manifest>(*scan.manifest);
+    record_excludes(*manifest);
+    scan.manifest = std::move(manifest);
     return Offer{std::move(scan)};
   }
 
@@ -132,14 +143,14 @@ Result<LiveSource::Offer> LiveSource::first() {
     walk.part = job_.part;
     walk.skips_refused = job_.skips_unreadable;
     P2P_ASSIGN(Walked walked, walk_live(path, walk));
-    walked.manifest.excludes = job_.link_excludes;
+    record_excludes(walked.manifest);
     for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
     unreadable_ = walked.skipped.size();
     for (const std::string& pattern : job_.tree.excludes)
       if (std::ranges::count(walked.unused_excludes, pattern) == 0)
         matched_excludes_.push_back(pattern);
     P2P_TRY(add_vanished(walked.vanished));
-    const bool has_patterns = !job_.tree.excludes.empty() || !job_.part.empty();
+    const bool has_patterns = !excludes.patterns.empty() || !job_.part.empty();
     if (has_patterns && protects_from_deletion(walked.manifest))
       spared_extensions_ = extensions_being_saved(walked);
     std::vector<std::string> notes = std::move(walked.notes);
@@ -240,7 +251,7 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
   const bool may_delete_all = vanished_.empty() && spared_extensions_.empty() && !defers_deletions;
   const bool is_whole = round_ == 0 && round.skipped.empty() && may_delete_all;
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
-  if (is_whole) round.empty_or_binary = name_open_files(is_empty_or_binary);
+  if (is_whole) round.empty_or_binary = name_open_files(is_binary);
   return Offer{std::move(scan), std::move(round)};
 }
 
@@ -289,7 +300,7 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
       .kind = is_complete ? Round::Kind::kDeletions : Round::Kind::kWithheldDeletions,
       .skipped = {{0, scan.manifest->entries.size()}},
   };
-  round.empty_or_binary = name_open_files(is_empty_or_binary);
+  round.empty_or_binary = name_open_files(is_binary);
   if (is_complete && protects_from_deletion(whole_->manifest()))
     round.deletions_stopped_by = name_open_files(stops_deletions);
   if (!round.deletions_stopped_by.empty()) round.kind = Round::Kind::kWithheldDeletions;

@@ -120,8 +120,9 @@ Seeding locate(const fs::path& path, Seeding at) {
   return at;
 }
 
-Seeding describe_source(const fs::path& path, const std::string& name, const Manifest& content) {
-  Seeding source{{}, name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
+void sample_paths(const Manifest& content, Seeding& source) {
+  const std::string& name = source.name;
+  source.sample = source.nested = {};
   const std::size_t all = source.is_folder ? content.entries.size() : 0;
   for (std::size_t i = 0, count = std::min(all, kSampledPaths); i < count; ++i)
     source.sample.push_back(content.entries[i * all / count].path);
@@ -130,6 +131,11 @@ Seeding describe_source(const fs::path& path, const std::string& name, const Man
         !std::ranges::binary_search(content.entries, entry.path.substr(name.size() + 1), {},
                                     &Entry::path))
       source.nested.push_back(entry.path);
+}
+
+Seeding describe_source(const fs::path& path, const std::string& name, const Manifest& content) {
+  Seeding source{{}, name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
+  sample_paths(content, source);
   if (source.is_folder && content.archive)
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
   if (content.archive) describe_groups(content, source);

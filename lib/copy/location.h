@@ -13,6 +13,8 @@ std::filesystem::path expand_home(const std::string& path, const std::string& ho
 
 // Sets the fields that say where a real path is.
 Seeding locate(const std::filesystem::path& path, Seeding at = {});
+// Sets Seeding::sample and Seeding::nested.
+void sample_paths(const Manifest& content, Seeding& source);
 // Sets all but the link and the address. `path` is a real path.
 Seeding describe_source(const std::filesystem::path& path, const std::string& name,
                         const Manifest& content);

@@ -14,6 +14,8 @@
 // A host that has copies of files in Round::open_files sends Copies before it writes. The source
 // responds with Kept, which names those that the open files would not extend.
 //
+// For a bucket or a hub, a host gets Objects before its job; see copy/listed_source.h.
+//
 // A participant that cannot use its host's agent, or no longer, sends LeftAgent. A source then
 // sends Moved, which the hosts get too.
 #pragma once
@@ -26,12 +28,17 @@
 #include "agent/fetch_json.h"
 #include "base/json.h"
 #include "copy/frames.h"
-#include "copy/rsync_patterns.h"
+#include "copy/several_sources.h"
 #include "storage/files/access_policy.h"
+#include "storage/records/url_copy.h"
 
-namespace p2p::copy {
+namespace p2p {
 
 void json_fields(auto& f, DoubtfulExclude& r) { P2P_KEYS(kRequired, meant, refusal); }
+
+}  // namespace p2p
+
+namespace p2p::copy {
 
 struct SeedJob {
   static constexpr const char* kOp = "seed";
@@ -52,11 +59,12 @@ struct SeedJob {
   bool as_is = false;  // no copy on a host is protected from a file that is being written
   std::vector<std::string> link_excludes = {};  // Manifest::excludes of a downloaded link
   bool uses_agent = false;                      // if its host has one
+  bool gitignore = false;
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
     P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable, as_is);
-    P2P_KEYS(kSparse, link_excludes, uses_agent);
+    P2P_KEYS(kSparse, link_excludes, uses_agent, gitignore);
     bool relays_copies = true;  // a source of 0.9.0 needs it to fill Round::open_files
     f("relays_copies", relays_copies, Presence::kOptional);
   }
@@ -134,11 +142,12 @@ struct Seeding {
   std::set<std::uint32_t> favored_groups = {};
   std::size_t unreadable = 0;  // the number of paths that it has skipped
   std::vector<std::string> matched_excludes = {};
+  bool gitignore = false;  // it has obeyed that of the SeedJob
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
     P2P_KEYS(kOptional, plain_mode, index, round, group, project_groups, unreadable);
-    P2P_KEYS(kOptional, matched_excludes, groups, favored_groups);
+    P2P_KEYS(kOptional, matched_excludes, groups, favored_groups, gitignore);
   }
 };
 
@@ -202,6 +211,31 @@ struct Rescan {
   }
 };
 
+// A piece of an encoded ObjectList, in base64.
+struct Objects {
+  static constexpr const char* kOp = "objects";
+  std::string piece;
+  friend void json_fields(auto& f, Objects& r) { P2P_KEYS(kRequired, piece); }
+};
+
+// The source of a job is that list. Its content has only some of the objects.
+struct ListedSource {
+  // The numbers are sent.
+  enum class Step {
+    kSurvey = 0,   // the host reports what it lacks
+    kPreview = 1,  // the same for --dry-run, so it also reports the changes
+    kCopy = 2,
+  };
+  Step step = Step::kCopy;
+  WeakChecksum weak_checksum = WeakChecksum::kNone;
+  EntryRanges staged = {};             // the objects that the content has
+  std::vector<std::string> only = {};  // the list is of these; the content may have none of them
+  ObjectList objects = {};             // not sent with the job
+  friend void json_fields(auto& f, ListedSource& r) {
+    P2P_KEYS(kRequired, step, weak_checksum, staged, only);
+  }
+};
+
 struct FetchJob {
   static constexpr const char* kOp = "fetch";
   Seeding source;
@@ -223,17 +257,20 @@ struct FetchJob {
   std::size_t excludes_from_files = 0;       // as in SeedJob
   bool dereferences = true;                  // -L, or not known
   bool uses_agent = false;                   // as in SeedJob
-  bool has_written = false;                  // not sent: an earlier round has written the target
-  net::BandwidthLimits agent_limits = {};    // not sent: for a comparison, which bypasses the agent
+  std::optional<ListedSource> listed = {};
+  bool has_written = false;                // not sent: an earlier round has written the target
+  net::BandwidthLimits agent_limits = {};  // not sent: for a comparison, which bypasses the agent
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
       P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
       P2P_KEYS(kOptional, doubts, dereferences, excludes_from_files, uses_agent);
+      P2P_KEYS(kSparse, listed);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);
+    P2P_KEYS(kSparse, deletes_excluded, deletes_before, allows_empty, private_entries);
   }
 };
 
@@ -300,7 +337,11 @@ struct Marker {
 struct PendingChange {
   static constexpr const char* kOp = "change";
   std::string change, path, detail;
-  friend void json_fields(auto& f, PendingChange& r) { P2P_KEYS(kOptional, change, path, detail); }
+  bool is_listed = false;  // the host has compared its copy with the Objects
+  friend void json_fields(auto& f, PendingChange& r) {
+    P2P_KEYS(kOptional, change, path, detail);
+    P2P_KEYS(kSparse, is_listed);
+  }
 };
 
 struct Done {
@@ -313,12 +354,14 @@ struct Done {
   unsigned round = 0;
   bool has_written = false;  // else it has only compared
   std::size_t withheld_deletions = 0;
-  std::vector<std::string> kept = {};  // the open files whose earlier copies stay
+  std::vector<std::string> kept = {};                 // the open files whose earlier copies stay
+  std::optional<EntryRanges> lacking = std::nullopt;  // the result of a survey
 
   UpdateCounts counts() const { return updated.value_or(written.value_or(UpdateCounts())); }
   friend void json_fields(auto& f, Done& r) {
     P2P_KEYS(kOptional, path, bytes_fetched, updated, written, index, round, has_written,
              withheld_deletions, kept);
+    P2P_KEYS(kSparse, lacking);
   }
 };
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "content/name_pattern.h"
-#include "copy/host_list.h"
 #include "net/log.h"
 
 namespace p2p::copy {
@@ -22,7 +21,9 @@ void warn_of_stray(const std::string& pattern, const std::vector<std::string>& s
 
 }  // namespace
 
-Status check_remote_path(const std::string& path) {
+Status check_remote_path(const RemotePath& remote) {
+  P2P_TRY(check_no_port(remote));
+  const std::string& path = remote.path;
   if (const std::size_t comma = path.rfind(','); comma != path.npos)
     if (const auto next = split_remote_path(path.substr(comma + 1));
         next && (next->path.starts_with('/') || path.starts_with(next->path + ",")))
@@ -40,7 +41,7 @@ Result<std::pair<std::string, std::string>> locate_source(const std::string& tex
     return std::pair(std::string(), text.starts_with('~') ? "./" + text : text);
   const auto remote = split_remote_path(text);
   if (!remote) return system_error("read", text, failure.value());
-  P2P_TRY(check_remote_path(remote->path));
+  P2P_TRY(check_remote_path(*remote));
   HostList host;
   P2P_TRY(host.add(remote->hosts));
   if (host.names().size() != 1) return usage_error("a source of the form HOST:PATH has one host");
@@ -66,8 +67,6 @@ Result<std::vector<SeedJob>> plan_several(const SeedJob& common,
     // A shell's glob knows nothing of the excludes.
     std::error_code ignored;
     if (excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored))) {
-      // An include of rsync may be meant for this source, which no host will look at.
-      if (!common.doubts.empty()) return usage_error(path, ": ", common.doubts.front().refusal);
       if (path.ends_with('/'))
         net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
       continue;
@@ -105,7 +104,6 @@ Result<SeedJob> plan_single(SeedJob job, const std::string& path, SourcePlace pl
   const auto typed = all.begin() + static_cast<std::ptrdiff_t>(job.excludes_from_files);
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse({typed, all.end()}));
   if (excluded.match(name, false)) return usage_error("all sources are excluded");
-  job.doubts.clear();
   return job;
 }
 

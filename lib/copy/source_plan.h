@@ -2,6 +2,7 @@
 // disk.
 #pragma once
 
+#include "copy/host_list.h"
 #include "copy/messages.h"
 
 namespace p2p::copy {
@@ -9,8 +10,8 @@ namespace p2p::copy {
 // A staged source is the download of a link or URL. Its path is not known yet, and so empty.
 enum class SourcePlace { kLocal, kRemote, kStaged };
 
-// Refuses what only a shell would expand, and a path for each host.
-Status check_remote_path(const std::string& path);
+// Refuses a port, what only a shell would expand, and a path for each host.
+Status check_remote_path(const RemotePath& remote);
 // Returns the source's host, which is empty for this one, and its path.
 Result<std::pair<std::string, std::string>> locate_source(const std::string& text, bool may_dangle);
 

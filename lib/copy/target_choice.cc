@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "copy/exclude_checks.h"
 #include "copy/folder_level.h"
 #include "copy/location.h"
 #include "crypto/digest.h"
@@ -63,7 +62,7 @@ LevelCommand::Effect effect_of(const FetchJob& job) {
 bool may_delete_files(const FetchJob& job, const fs::path& path) {
   Manifest known{Manifest::Root::kFolder};
   for (const std::string& each : job.source.sample) known.entries.push_back({.path = each});
-  const auto surplus = find_surplus(known, job.part, {}, open_folder(path), path);
+  const auto surplus = find_surplus(known, {job.part}, open_folder(path), path);
   const auto is_file = [](const std::string& each) { return !each.ends_with('/'); };
   return !surplus || !surplus->notes.empty() || std::ranges::any_of(surplus->all, is_file);
 }
@@ -194,7 +193,6 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
   P2P_ASSIGN(const TargetFacts facts, probe_target(job, home, seen_in));
   P2P_TRY(
       check_overlap(job, facts.place, facts.location, home, facts.has_shown_marker ? "" : seen_in));
-  P2P_TRY(check_excludes_at_target(job, facts.location.path, home));
 
   P2P_ASSIGN(TargetChoice choice, decide_target(job, facts));
 
@@ -263,11 +261,9 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   if (plan != nullptr && must_keep_top_folder(*target.output, plan->manifest())) return target;
   if (plan != nullptr && !replaces_link && !suits_primary_group(*plan)) return target;
 
-  target.placement = {target.placement.restore, target.placement.allocates};
-  target.placement.is_exact = target.overwrite = true;
-  const bool is_new_copy = plan == nullptr || replaces_link;
-  target.placement.access = is_new_copy ? choice.target.placement.access : kMirrorSource;
-  target.placement.source_groups = choice.target.placement.source_groups;
+  target.overwrite = true;
+  target.placement.updates = target.placement.deletes = false;
+  if (plan != nullptr && !replaces_link) target.placement.access = kMirrorSource;
   return target;
 }
 

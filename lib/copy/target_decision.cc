@@ -5,7 +5,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "base/too_old.h"
-#include "copy/rsync_patterns.h"
 #include "os/disk_space.h"
 
 namespace p2p::copy {
@@ -80,7 +79,7 @@ Status check_source_version(const Round& round) {
   return {};
 }
 
-Result<Placement> placement_for(const FetchJob& job) {
+Placement placement_for(const FetchJob& job) {
   Placement placement = job.placement;
   placement.is_exact = true;
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
@@ -95,18 +94,12 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.records_hashes = true;
   placement.round = round.number;
   placement.source_groups = job.source.groups;
+  placement.doubts = job.doubts;
+  // A pattern that matches nothing is normal in a file, or may be meant for another source.
   for (const std::string& pattern : job.excludes)
     placement.excludes.push_back(
-        {pattern,
-         placement.excludes.size() < job.excludes_from_files ? "--exclude-from" : "--exclude",
-         std::ranges::count(job.source.matched_excludes, pattern) > 0});
-
-  const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
-  P2P_SET(placement.spared,
-          rsync_readings(job.excludes, patterns_start_inside ? "" : job.source.name));
-  // A pattern may be meant for another source, so there is no warning if it matches nothing here.
-  if (job.is_one_of_several)
-    placement.spared.insert(placement.spared.end(), job.excludes.begin(), job.excludes.end());
+        {pattern, placement.excludes.size() >= job.excludes_from_files && !job.is_one_of_several &&
+                      std::ranges::count(job.source.matched_excludes, pattern) == 0});
   return placement;
 }
 
@@ -137,7 +130,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   choice.is_real_folder = fs::is_directory(facts.found);
   P2P_TRY(check_source_version(source.round));
   P2P_SET(choice.warning, check_place(job, facts));
-  P2P_SET(placement, placement_for(job));
+  placement = placement_for(job);
 
   const bool is_unnamed_link = choice.link == TargetChoice::Link::kUnnamed;
   const bool stops_at_link = source.is_folder ? is_unnamed_link : fs::is_symlink(facts.found);

@@ -206,10 +206,10 @@ Status ModelFolder::open_staged(const std::string& model, const std::string& ver
   if (!may_have_private_entries(bytes_of(encoded))) return {};
   P2P_ASSIGN(const Manifest manifest, decode_manifest(bytes_of(encoded)));
 
-  std::vector<std::string_view> paths = marked_below_top(manifest);
-  if (has_private_top(manifest)) paths.emplace_back();
+  auto marks = marks_below_top(manifest);
+  if (has_private_top(manifest)) marks.try_emplace("");
   const bool is_folder = manifest.root == Manifest::Root::kFolder;
-  for (const std::string_view each : paths) {
+  for (const auto& [each, mark] : marks) {
     const fs::path path = staging(model) / "model" / (is_folder ? each : manifest.name);
     struct stat status {};
     if (lstat(path.c_str(), &status) != 0) return system_error("read", path, errno);

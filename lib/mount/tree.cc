@@ -90,7 +90,7 @@ void Tree::describe_folders(const Manifest& whole) {
     Folder& folder = folders_[next];
     if (next > 0 && paths[i] != path_of(folder.first).substr(0, folder.name_bytes - 1)) continue;
     if (whole.archive) folder.metadata = &whole.archive->folders[i];
-    folder.is_private = std::ranges::binary_search(whole.private_folders, i);
+    folder.is_private = whole.private_folders.contains(static_cast<std::uint32_t>(i));
     ++next;
   }
 }
@@ -126,7 +126,7 @@ std::optional<Item> Tree::look(Node node) const {
   const Entry& entry = manifest_->entries[index];
   const Metadata* const metadata = is_archive() ? archived_[index].metadata : nullptr;
   if (entry.kind == Entry::Kind::kEmptyFolder)
-    return Item{.is_private = entry.is_private, .metadata = metadata};
+    return Item{.is_private = entry.is_private(), .metadata = metadata};
   if (entry.kind == Entry::Kind::kSymlink)
     return Item{.kind = Item::Kind::kSymlink,
                 .size_bytes = entry.target.size(),
@@ -134,7 +134,7 @@ std::optional<Item> Tree::look(Node node) const {
                 .metadata = metadata};
   return Item{.kind = Item::Kind::kFile,
               .is_executable = entry.kind == Entry::Kind::kExecutable,
-              .is_private = entry.is_private,
+              .is_private = entry.is_private(),
               .size_bytes = entry.size_bytes,
               .first_byte = first_bytes_[index],
               .metadata = metadata,

@@ -586,7 +586,8 @@ Status Deployment::fetch() {
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
   request.target->placement.is_release = true;
-  request.target->placement.refuses_private = options_.refuses_private;
+  request.target->placement.allows_empty = options_.allows_empty;
+  if (options_.refuses_private) request.target->placement.private_entries = PrivateEntries::kRefuse;
   request.timeout = is_only_rewritten_ ? short_timeout(options_.timeout) : options_.timeout;
   request.older = older_versions(options_.older, std::move(latest));
   if (job.agent && job.agent->is_remote()) request.older = nullptr;  // a grant port takes none

@@ -56,9 +56,9 @@ struct DeployOptions {
   PartPatterns part;
   CopyMode copy = CopyMode::kAuto;
   Restore restore = Restore::kUnprivileged;
-  bool overwrite = false;                    // also restores edited files
-  std::vector<std::filesystem::path> older;  // in addition to the latest releases
-  bool refuses_private = false;              // see Placement
+  bool overwrite = false;                              // also restores edited files
+  std::vector<std::filesystem::path> older;            // in addition to the latest releases
+  bool refuses_private = false, allows_empty = false;  // see Placement
 };
 
 // Where the files of a release can be fetched.

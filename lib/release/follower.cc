@@ -343,6 +343,7 @@ void Follower::act(const PrefetchRelease& action) {
 void Follower::start_deployment(std::function<void(const Result<Outcome>&)> on_done) {
   DeployOptions options = config_.deploy;
   options.retain = retained();
+  options.allows_empty = true;  // `publish` has asked its user
   DeployEvents events{std::move(on_done)};
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
   events.on_moved = [this](const ContentId& content) { seeder_->reopen(content); };

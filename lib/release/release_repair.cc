@@ -431,8 +431,7 @@ Status ReleaseRepair::place_all(Restore restore) {
   job.groups = match_own_groups({});
   job.private_owner = private_owner_in(folder_.path(), restore);
   TargetFolders parents({}, tree_.fd.get(), tree_.root, job);
-  std::vector<std::string_view> marked = marked_below_top(*manifest());
-  std::ranges::sort(marked);
+  auto marks = marks_below_top(*manifest());
 
   // A power cut must leave neither a file without its data, nor a current release without the file.
   P2P_TRY(sync_file_system(staging_fd_.get(), staging_));
@@ -447,7 +446,7 @@ Status ReleaseRepair::place_all(Restore restore) {
     Step& step = steps_.emplace_back(Step{index});
     if (now.kind != PathKind::kAbsent) P2P_TRY(displace(step, parent, now));
     if (task.wanted.kind == PathKind::kAbsent) continue;
-    P2P_TRY(place(index, parent, std::ranges::binary_search(marked, std::string_view(name)), job));
+    P2P_TRY(place(index, parent, marks[name], job));
     step.is_placed = true;
   }
   P2P_TRY(parents.finish(false));
@@ -503,23 +502,26 @@ Status ReleaseRepair::displace(Step& step, int parent, const PathState& now) {
 }
 
 // A path gets its metadata before it gets its name, so that a kill leaves no wrong permissions.
-Status ReleaseRepair::place(std::size_t index, int parent, bool is_private, RestoreJob job) {
+Status ReleaseRepair::place(std::size_t index, int parent, Audience mark, RestoreJob job) {
+  P2P_SET(job.has_chosen_group, has_chosen_group(parent, tree_.shown(index).parent_path()));
+  const Audience limit = job.limit_for(mark);
   const Task& task = tasks_.at(index);
   const std::string staged = std::to_string(index);
   const int staging = staging_fd_.get();
   if ((task.wanted.kind == PathKind::kFolder &&
-       mkdirat(staging, staged.c_str(), is_private ? S_IRWXU : ACCESSPERMS) != 0) ||
+       mkdirat(staging, staged.c_str(), permissions_of(limit)) != 0) ||
       (task.wanted.kind == PathKind::kSymlink &&
        symlinkat(task.wanted.target.c_str(), staging, staged.c_str()) != 0))
     return system_error("create", staging_ / staged, errno);
-  P2P_TRY(stage_metadata(index, parent, job));
+  P2P_TRY(stage_metadata(index, parent, limit, job));
 
   if (renameat(staging, staged.c_str(), parent, name_part(tree_.paths[index].name).c_str()) != 0)
     return system_error("create", tree_.shown(index), errno);
   return {};
 }
 
-Status ReleaseRepair::stage_metadata(std::size_t index, int parent, RestoreJob job) {
+Status ReleaseRepair::stage_metadata(std::size_t index, int parent, Audience limit,
+                                     RestoreJob job) {
   const Task& task = tasks_.at(index);
   const fs::path shown = tree_.shown(index);
   const std::optional<Metadata> metadata = metadata_of(index, job);
@@ -543,11 +545,12 @@ Status ReleaseRepair::stage_metadata(std::size_t index, int parent, RestoreJob j
                                 shown);
   }
   if (task.wanted.kind == PathKind::kFolder) {
-    const bool is_private = (staged.status.st_mode & (S_IRWXG | S_IRWXO)) == 0;
+    const bool is_private =
+        limit != Audience::kEverybody || audience_of(staged.status) == Audience::kOwner;
     return is_private ? give_to_private_owner(staged.fd.get(), staged.status, job, shown)
                       : Status();
   }
-  return finish_mode(staged, manifest()->entries[index - tree_.first_entry], job, shown);
+  return finish_mode(staged, manifest()->entries[index - tree_.first_entry], limit, job, shown);
 }
 
 // A file that was restored for a hook stays marked in the stamps, since the hook changes it again.

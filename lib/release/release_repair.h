@@ -112,9 +112,9 @@ class ReleaseRepair {
 
   std::optional<Metadata> metadata_of(std::size_t index, RestoreJob& job) const;
   Status place_all(Restore restore);
-  Status stage_metadata(std::size_t index, int parent, RestoreJob job);
+  Status stage_metadata(std::size_t index, int parent, Audience limit, RestoreJob job);
   Status displace(Step& step, int parent, const PathState& now);
-  Status place(std::size_t index, int parent, bool is_private, RestoreJob job);
+  Status place(std::size_t index, int parent, Audience mark, RestoreJob job);
   void record_result();
   void take_back(bool only_for_hook);
 

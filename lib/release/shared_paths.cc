@@ -128,7 +128,7 @@ Status link_published_files(const Manifest& manifest, const fs::path& release,
                             const fs::path& copy) {
   P2P_TRY(remove_tree(copy));
   // The copy's folders do not get the modes of the release's.
-  const bool may_be_private = manifest.archive || !marked_below_top(manifest).empty();
+  const bool may_be_private = manifest.archive || !marks_below_top(manifest).empty();
   if (mkdir(copy.c_str(), may_be_private ? S_IRWXU : ACCESSPERMS) != 0)
     return system_error("create", copy, errno);
 

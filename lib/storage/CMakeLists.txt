@@ -55,8 +55,11 @@ add_library(p2p_storage STATIC
   scan/live_scan.cc
   scan/scan.cc
   scan/snapshot_space.cc
+  scan/source_excludes.cc
   scan/walk.cc
   scan/write_watch.cc
+  update/access_rule.cc
+  update/deletion_rule.cc
   update/permissions.cc
   update/plan_text.cc
   update/surplus.cc

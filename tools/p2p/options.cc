@@ -100,10 +100,10 @@ void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view
     FlagSpec* const flag = variables == Variables::kOwn
                                ? add_own_option(command, name, &patterns, help)
                                : add_flag_option(command, name, patterns, help);
-    flag->type_name("PATTERN")->group(FlagGroup::kSelection)->frequent();
+    return flag->type_name("PATTERN")->group(FlagGroup::kSelection)->frequent();
   };
   add("--only", part.only, only_help);
-  add("--except", part.except, except_help);
+  add("--except", part.except, except_help)->adds_to_file();
 }
 
 FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::string_view help,

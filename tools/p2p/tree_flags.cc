@@ -3,8 +3,12 @@
 #include <filesystem>
 
 #include "absl/strings/str_cat.h"
-#include "content/name_pattern.h"
+#include "content/exclude_list.h"
+#include "net/log.h"
 #include "os/private_file.h"
+#include "storage/files/folders.h"
+#include "storage/scan/source_excludes.h"
+#include "storage/scan/walk.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
 
@@ -13,28 +17,9 @@ namespace {
 
 Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
   P2P_ASSIGN(const std::string text, read_flag_file("--exclude-from", path, kMaxIgnoreFileBytes));
-  auto patterns = parse_ignore_file(text);
+  auto patterns = parse_exclude_file(text);
   if (patterns) return patterns;
   return usage_error("--exclude-from: ", path, ": ", patterns.error().message);
-}
-
-// `seed app --exclude app/.env`, as a shell completes it, would ship the file.
-Status check_patterns_lack_root(const std::vector<std::string>& patterns, const std::string& root) {
-  namespace fs = std::filesystem;
-  std::error_code ignored;
-  const fs::path folder = fs::weakly_canonical(root, ignored);
-  for (const std::string& pattern : patterns) {
-    const fs::path given(pattern);
-    if (pattern.find('/') == std::string::npos || !fs::exists(given, ignored) ||
-        fs::exists(folder / given.relative_path(), ignored))
-      continue;
-    const std::string inside =
-        fs::weakly_canonical(given, ignored).lexically_relative(folder).string();
-    if (inside.empty() || inside == "." || inside.starts_with("../") || inside == "..") continue;
-    return usage_error("--exclude ", pattern, " does not match that path, because patterns ",
-                       "are relative to ", root, "; write --exclude ", exclude_argument(inside));
-  }
-  return {};
 }
 
 }  // namespace
@@ -48,10 +33,15 @@ Result<std::string> read_flag_file(const char* flag, const std::string& path,
 void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
   add_option(command, "--exclude PATTERN", flags.exclude,
              "Exclude the files that match this .gitignore pattern")
+      ->adds_to_file()
       ->group(FlagGroup::kSelection)
       ->frequent();
   add_option(command, "--exclude-from FILE", flags.exclude_from,
-             "Read exclude patterns from this file, in .gitignore syntax")
+             "Read exclude patterns from this file, one on each line")
+      ->adds_to_file()
+      ->group(FlagGroup::kSelection);
+  add_option(command, "--gitignore", flags.gitignore,
+             "Exclude .git, and what the .gitignore files in the folder match")
       ->group(FlagGroup::kSelection);
   add_option(command, "-L,--dereference", flags.dereference,
              "Follow symlinks, and take their targets instead")
@@ -77,13 +67,18 @@ void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
       ->group(FlagGroup::kSelection);
 }
 
-Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {
+std::optional<PrivateEntries> parse_private_flag(const std::string& mode) {
+  using enum PrivateEntries;
+  if (mode.empty()) return std::nullopt;
+  return mode == "open" ? kOpen : mode == "refuse" ? kRefuse : kKeep;
+}
+
+Result<TreeOptions> parse_tree_flags(const TreeFlags& flags) {
   TreeOptions tree{{}, flags.dereference, flags.archive, flags.chunking != "fixed"};
   if (tree.cuts_at_files && !flags.chunking.empty() && flags.chunking != "files")
     return usage_error("--chunking: must be fixed or files, not " + flags.chunking);
-  tree.private_entries = flags.private_entries == "open"     ? PrivateEntries::kOpen
-                         : flags.private_entries == "refuse" ? PrivateEntries::kRefuse
-                                                             : PrivateEntries::kKeep;
+  tree.private_entries = parse_private_flag(flags.private_entries).value_or(PrivateEntries::kKeep);
+  tree.marks_groups = true;
   if (tree.archive && tree.private_entries == PrivateEntries::kOpen)
     return usage_error(
         "--private open and --archive cannot be combined: an archive keeps its modes");
@@ -92,21 +87,46 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
     P2P_ASSIGN(const auto patterns, read_ignore_file(path));
     tree.excludes.insert(tree.excludes.end(), patterns.begin(), patterns.end());
   }
-  tree.excludes.insert(tree.excludes.end(), flags.exclude.begin(), flags.exclude.end());
+  for (const std::string& text : flags.exclude) {
+    const auto pattern = parse_exclude(text);
+    if (!pattern) return pattern.error().prefixed("--exclude: ");
+    tree.excludes.push_back(*pattern);
+  }
   if (const auto parsed = parse_excludes(tree.excludes); !parsed)
     return usage_error("--exclude: " + parsed.error().message);
-  tree.records_excludes = !tree.excludes.empty();
-  if (paths.size() != 1) return tree;
-  if (std::error_code ignored; std::filesystem::is_regular_file(paths.front(), ignored))
-    for (const char* flag : {"--exclude", "--exclude-from"})
-      warn_of_no_effect(flag, "on a single file");
-  P2P_TRY(check_patterns_lack_root(flags.exclude, paths.front()));
   return tree;
 }
 
+Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {
+  P2P_ASSIGN(TreeOptions tree, parse_tree_flags(flags));
+  const std::filesystem::path first = paths.front();
+  if (std::error_code ignored; paths.size() == 1 && is_regular_file(first, ignored)) {
+    for (const char* flag : {"--exclude", "--exclude-from", "--gitignore"})
+      warn_of_no_effect(flag, "on a single file");
+  } else {
+    const std::string name =
+        paths.size() == 1 ? given_name(first, real_path(first).value_or("")) : "";
+    P2P_ASSIGN(SourceExcludes excludes,
+               source_excludes({paths.begin(), paths.end()},
+                               {tree.excludes, flags.gitignore, tree.dereference, name}));
+    for (const std::string& warning : excludes.warnings) net::log_warn(warning);
+    tree.excludes = std::move(excludes.patterns);
+  }
+  tree.records_excludes = !tree.excludes.empty();
+  return tree;
+}
+
+Error with_tree_advice(const Error& why, const std::string& path) {
+  std::error_code ignored;
+  if (why.code != ErrorCode::kUnreachable || !std::filesystem::is_directory(path, ignored))
+    return why;
+  return why.reworded(why.message, ". If the link was made with --exclude, --exclude-from or ",
+                      "--gitignore, pass the same flags; an intact copy then needs no peer");
+}
+
 void warn_of_unused_tree_flags(const std::string& reason) {
-  for (const char* flag :
-       {"--exclude", "--exclude-from", "--dereference", "--archive", "--private", "--chunking"})
+  for (const char* flag : {"--exclude", "--exclude-from", "--gitignore", "--dereference",
+                           "--archive", "--private", "--chunking"})
     warn_of_no_effect(flag, reason);
 }
 

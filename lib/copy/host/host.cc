@@ -8,12 +8,14 @@
 #include <memory>
 #include <mutex>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "base/exit_code.h"
 #include "content/path_rules.h"
 #include "copy/host/route.h"
 #include "copy/host/sources.h"
 #include "copy/host/targets.h"
+#include "copy/listed_source.h"
 #include "copy/location.h"
 #include "copy/tunnel.h"
 #include "net/jobs.h"
@@ -109,7 +111,7 @@ class CopyHost {
       if ((*frame)->type > Frame::Type::kPing) tunnel_.on_frame(**frame);
       if ((*frame)->type != Frame::Type::kMessage) continue;
       const Status handled =
-          dispatch<SeedJob, Rescan, Copies, FetchJob, Kept, Moved, Probe, Marker>(
+          dispatch<SeedJob, Rescan, Copies, Objects, FetchJob, Kept, Moved, Probe, Marker>(
               **frame, [this](const auto& message) { start(message); });
       if (!handled) fail(handled.error());
     }
@@ -188,7 +190,18 @@ class CopyHost {
                [=, this] { send(Probed{*is_reachable}); });
   }
 
-  void start(const FetchJob& job) {
+  void start(const Objects& objects) {
+    std::string piece;
+    if (!absl::Base64Unescape(objects.piece, &piece) ||
+        objects_.size() + piece.size() > kMaxObjectListBytes)
+      return fail(malformed_error("the source has sent an invalid list of objects"));
+    objects_ += piece;
+  }
+
+  void start(FetchJob job) {
+    if (job.listed)
+      if (const Status attached = attach_objects(job, objects_); !attached)
+        return fail(attached.error());
     const Link& link = job.source.link;
     if (!link.secret || link.seeders.empty() || !check_name(job.source.name, NameRules::kLinux))
       return fail(malformed_error("the source has sent an invalid link or name"));
@@ -292,6 +305,7 @@ class CopyHost {
       {[this](const Error& why) { send(LeftAgent{why.message}); },
        std::bind_front(&CopyHost::fail, this), std::bind_front(&Tunnel::lead_to, &tunnel_)}};
   std::optional<CopySources> sources_;
+  std::string objects_;             // encoded
   FetchJob job_;                    // the first, with the source's latest addresses
   std::optional<IpAddress> named_;  // see choose_network()
   unsigned search_ = 0;             // changes when a search for the source begins or ends

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "copy/exclude_checks.h"
 #include "copy/location.h"
 #include "crypto/digest.h"
 #include "engine/network.h"
@@ -25,20 +24,13 @@ bool has_restricting_acl(const Archive& archive) {
          std::ranges::any_of(archive.folders, loses_readers);
 }
 
-Status check_scanned(const SeedJob& job, const std::string& own_name, const Scan& scan) {
-  const Manifest& content = *scan.manifest;
-  P2P_TRY(check_excludes_at_source(job, scan.root, content));
-  const std::string name = job.has_slash || job.is_one_of_several ? "" : own_name;
-  P2P_ASSIGN(const std::string warning, check_rsync_readings(job.tree.excludes, name, content));
-
-  if (!warning.empty()) net::log_warn(warning);
+void warn_of_scanned(const SeedJob& job, const Manifest& content) {
   if (content.root == Manifest::Root::kFile && job.excludes_from_files > 0)
     net::log_warn("--exclude-from has no effect on a single file");
   if (content.archive && !job.same_owner && has_restricting_acl(*content.archive))
     net::log_warn(
         job.path,
         " has files that an ACL restricts. Without --same-owner, stricter modes replace the ACL");
-  return {};
 }
 
 // With -L, a missing file is the end of a dangling link.
@@ -55,7 +47,7 @@ Result<LiveSource::Offer> first_offer(const SeedJob& job, LiveSource& live) {
         job.path, " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
 
   auto offer = live.first();
-  if (offer) P2P_TRY(check_scanned(job, live.name(), offer->scan));
+  if (offer) warn_of_scanned(job, *offer->scan.manifest);
   if (!offer && offer.error().cause == Cause::kNotFound && job.path.find('*') != std::string::npos)
     return offer.error().reworded(offer.error().message,
                                   "; no pattern is expanded there, so copy its folder with --only");
@@ -111,6 +103,7 @@ void CopySources::scan(const SeedJob& job) {
               describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
         source.seeding.unreadable = source.live.unreadable();
         source.seeding.matched_excludes = source.live.matched_excludes();
+        source.seeding.gitignore = source.job.gitignore;
         source.seeding.index = sources_.size() - 1;
         source.seeding.address = config_.address;
         serve(source, std::move(offer));

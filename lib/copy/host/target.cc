@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/dry_run.h"
+#include "copy/listed_source.h"
 #include "copy/location.h"
 #include "copy/round_tracker.h"
 #include "copy/target_turn.h"
@@ -94,6 +95,12 @@ void CopyTarget::on_chosen(const TargetChoice& choice) {
   if (choice.action == Action::kPrepare || choice.action == Action::kNothing)
     return end(Done{*choice.target.output, 0, UpdateCounts()});
 
+  // A copy that is only compared, or is overwritten, gets all objects.
+  if (job_.listed &&
+      (choice.action == Action::kWrite || job_.listed->step != ListedSource::Step::kCopy) &&
+      !job_.overwrite)
+    return compare_with_objects(choice);
+
   // The source itself has longer and newer files than its scan, as soon as a job writes to it.
   const bool has_longer_files =
       !choice.longer_copies.empty() || !choice.shortened.empty() || !choice.open_copies.empty();
@@ -117,6 +124,37 @@ void CopyTarget::begin(const TargetChoice& choice) {
   const bool reports = job_.dry_run || job_.lists;
   if (may_withhold || reports || choice.action == Action::kCompare) return compare(choice);
   open_unless_source(choice, choice.target);
+}
+
+void CopyTarget::compare_with_objects(TargetChoice choice) {
+  net::run_job(
+      loop_, *choice.target.output, net::Loop::Job::kLong,
+      [job = job_, target = choice.target] { return compare_objects(job, target); },
+      [this, choice](const Result<ComparedObjects>& compared) mutable {
+        if (is_interrupted_) return;
+        if (!compared) return on_failed(compared.error());
+        choice.target.placement.url_copy = compared->copy;
+        if (!compared->plan) return begin(choice);
+
+        if (job_.listed->step == ListedSource::Step::kPreview) send_changes(*compared->plan);
+        Done done{*choice.target.output, 0, compared->plan->counts()};
+        done.updated->replaced += std::exchange(done.updated->unverified, 0);
+        done.lacking = compared->lacking;
+        end(done);
+      });
+}
+
+void CopyTarget::send_changes(const UpdatePlan& plan) {
+  const std::string prefix =
+      job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
+  // An earlier round of a dry run has reported all other changes, and has left them undone.
+  const bool reports_only_deletions = job_.dry_run && !job_.source.round.has_files();
+  for (const UpdatePlan::Line& line : plan.lines())
+    if (!reports_only_deletions || line.change == Change::kDelete)
+      handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail,
+                                   job_.listed.has_value()});
+  if (job_.dry_run)
+    for (const std::string& note : notes_of(plan, job_.placement.max_deletes)) net::log_warn(note);
 }
 
 void CopyTarget::ask_which_copies_stay(const TargetChoice& choice) {
@@ -152,7 +190,8 @@ void CopyTarget::on_source_moved(const HostPort& seeder) {
 }
 
 engine::Request CopyTarget::request_for(const engine::Target& target) const {
-  return {.source = job_.source.link, .part = job_.part, .target = target};
+  const PartPatterns part = target.placement.url_copy ? PartPatterns() : job_.part;
+  return {.source = job_.source.link, .part = part, .target = target};
 }
 
 // Writes nothing at the target.
@@ -213,19 +252,11 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
   if (withholds_all)
     return end(Done{.path = plan->target(), .withheld_deletions = withheld_deletions_});
 
-  const std::string prefix =
-      job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
-  // An earlier round of a dry run has reported all other changes, and has left them undone.
-  const bool reports_only_deletions = job_.dry_run && !job_.source.round.has_files();
-  if (job_.dry_run || job_.lists)
-    for (const UpdatePlan::Line& line : plan->lines())
-      if (!reports_only_deletions || line.change == Change::kDelete)
-        handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail});
+  if (job_.dry_run || job_.lists) send_changes(*plan);
   if (job_.dry_run) {
-    for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
     const UpdateCounts counts = plan->counts();
     return end(Done{plan->target(), 0,
-                    reports_only_deletions ? UpdateCounts{.deleted = counts.deleted} : counts});
+                    round.has_files() ? counts : UpdateCounts{.deleted = counts.deleted}});
   }
   if (choice.action == Action::kWrite) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.

@@ -44,6 +44,8 @@ class CopyTarget {
   void attempt();
   void on_chosen(const TargetChoice& choice);
   void begin(const TargetChoice& choice);
+  void compare_with_objects(TargetChoice choice);
+  void send_changes(const UpdatePlan& plan);
   void ask_which_copies_stay(const TargetChoice& choice);
   void compare(const TargetChoice& choice);
   void on_compared(const TargetChoice& choice, const UpdatePlan* plan,

@@ -15,9 +15,10 @@ namespace fs = std::filesystem;
 bool has_holes(const struct stat& status) { return status.st_blocks * S_BLKSIZE < status.st_size; }
 
 bool is_finished_file(const struct stat& status, const Entry& entry, const Placement& placement) {
-  if (!S_ISREG(status.st_mode) || status.st_nlink != 1 || entry.is_private) return false;
+  if (!S_ISREG(status.st_mode) || status.st_nlink != 1 || entry.is_private()) return false;
   if (static_cast<std::uint64_t>(status.st_size) != entry.size_bytes) return false;
-  if ((status.st_mode & 07777) != finished_mode(entry, status.st_mode)) return false;
+  if ((status.st_mode & 07777) != finished_mode(entry, entry.audience, status.st_mode))
+    return false;
   return !placement.allocates || !has_holes(status);
 }
 
@@ -47,7 +48,8 @@ Status EntryFinisher::repair_file(const Entry& entry) {
   if (job_.options.placement.allocates && has_holes(file.status))
     if (const int failure = try_allocate(file.fd.get(), entry.size_bytes); failure != 0)
       return system_error("allocate", shown, failure);
-  return finish_mode(file, entry, job_.restore_job, shown);
+  return finish_mode(file, entry, job_.restore_job.limit_for(entry.audience), job_.restore_job,
+                     shown);
 }
 
 Status EntryFinisher::finish_link(const Entry& entry) const {

@@ -9,6 +9,7 @@
 
 #include "storage/download/replaced_target.h"
 #include "storage/download/tree_placer.h"
+#include "storage/update/update.h"
 
 namespace p2p {
 namespace {
@@ -73,7 +74,12 @@ class NewTargetPlacer final : public TreePlacer {
 
   Result<Fd> prepare_move(Staging& staging) override {
     const Fd& root = job_.is_folder() ? staging.data() : parent_;
-    if (job_.options.overwrite) P2P_TRY(limit_to_replaced(staging));
+    if (job_.options.overwrite) {
+      P2P_ASSIGN(const std::string obstacle,
+                 why_not_swapped(*job_.manifest, job_.target, job_.options.placement));
+      if (!obstacle.empty()) return changed_during_update(job_.target);
+      P2P_TRY(limit_to_replaced(staging));
+    }
     if (job_.restores()) P2P_TRY(open_target_folders(root, chosen_folders()));
     return duplicate(root, job_.target);
   }

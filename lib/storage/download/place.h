@@ -8,6 +8,8 @@
 #include <vector>
 
 #include "base/result.h"
+#include "content/exclude_check.h"
+#include "content/excludes.h"
 #include "content/manifest.h"
 #include "os/rooted.h"
 #include "storage/files/access_policy.h"
@@ -22,8 +24,7 @@ using EntryRanges = std::vector<std::pair<std::size_t, std::size_t>>;
 // A pattern that the source has applied before it made the content.
 struct SourceExclude {
   std::string pattern;
-  std::string flag;          // by which the user has given it
-  bool has_matched = false;  // something at the source
+  bool may_be_typo = false;  // it is from a flag, and has matched nothing there
 };
 
 // How a content is put at its target.
@@ -39,7 +40,7 @@ struct Placement {
   bool is_exact = false;   // the command has one rule for the path; see check_unambiguous()
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
   AccessPolicy access = kMirrorSource;
-  std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
+  std::vector<DoubtfulExclude> doubts = {};         // see SurplusRules
   std::vector<std::string> spared_extensions = {};  // see spare_extensions()
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
   bool records_hashes = false;    // also a new target gets a record, for its first update
@@ -47,11 +48,12 @@ struct Placement {
   std::vector<SourceExclude> excludes = {};
   unsigned round = 0;  // a later round of `cp` has only the files that have changed meanwhile
   bool deletes_excluded = false;  // Manifest::excludes protect nothing
-  bool allows_empty = false;      // see sync_verdict_for()
+  bool deletes_before = false;    // an update deletes before its download
+  bool allows_empty = false;      // see storage/update/deletion_rule.h
   // The target is FOLDER/releases/ID. Its top is never closed for a private mark, and root gives
   // its private entries to the owner of FOLDER.
   bool is_release = false;
-  bool refuses_private = false;  // see refuse_private_entries()
+  std::optional<PrivateEntries> private_entries = std::nullopt;  // see decide_access()
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

@@ -6,9 +6,12 @@
 
 #include <cerrno>
 
+#include "os/mounts.h"
 #include "storage/files/folders.h"
 #include "storage/files/metadata.h"
+#include "storage/update/deletion_rule.h"
 #include "storage/update/permissions.h"
+#include "storage/update/surplus.h"
 
 namespace p2p {
 namespace {
@@ -34,6 +37,21 @@ bool adopt_readers(int fd, const Metadata& old, bool adopts_owner) {
 
 }  // namespace
 
+Result<std::string> why_not_swapped(const Manifest& manifest, const std::filesystem::path& target,
+                                    const Placement& placement) {
+  const bool is_empty = !placement.allows_empty && !has_files(manifest);
+  const bool has_excludes = !placement.deletes_excluded && !manifest.excludes.empty();
+  if (!is_empty && !has_excludes) return std::string();
+  const Fd folder(open(target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!folder || is_mount_point(folder.get())) return std::string();
+  if (is_empty) return std::string("the source has no files");
+
+  P2P_ASSIGN(const Surplus surplus,
+             find_surplus(manifest, {.excludes = manifest.excludes}, folder, target));
+  const std::string& path = surplus.first_excluded;
+  return path.empty() ? path : "the source excludes " + path + ", which stays";
+}
+
 Result<std::optional<Metadata>> keep_as_closed(const NameAt& staged, const NameAt& replaced,
                                                Restore restore,
                                                const std::filesystem::path& shown) {
@@ -49,12 +67,19 @@ Result<std::optional<Metadata>> keep_as_closed(const NameAt& staged, const NameA
   if (!entry && errno == EACCES) return unchanged;
   if (!entry || fstat(entry.get(), &status) != 0) return system_error("open", shown, errno);
   if (S_ISREG(status.st_mode) && status.st_nlink > 1) return unchanged;
+  struct stat folder {};
+  const bool is_trusted =
+      fstat(replaced.folder, &folder) == 0 && keeps_owner(*there, folder, geteuid());
+  const bool adopts_owner = is_trusted && restore != Restore::kAll;
+  if (adopts_owner && S_ISREG(status.st_mode) && S_ISREG(there->st_mode) &&
+      (fchown(entry.get(), old.uid, old.gid) == 0 || fchown(entry.get(), uid_t(-1), old.gid) == 0))
+    fstat(entry.get(), &status);
   P2P_ASSIGN(const Metadata fresh, read_metadata(entry.get(), status, shown));
   if (!gives_more_access(fresh, old)) return unchanged;
 
-  // The old owner must not become a new reader, and --same-owner asks for the archive's.
-  const bool adopts_owner = (plain_mode(fresh) & S_IROTH) != 0 && restore != Restore::kAll;
-  const bool has_readers = adopt_readers(entry.get(), old, adopts_owner);
+  // The old owner of a folder must not become a reader of private files that are new.
+  const bool is_public = (plain_mode(fresh) & S_IROTH) != 0;
+  const bool has_readers = is_trusted && adopt_readers(entry.get(), old, adopts_owner && is_public);
   const mode_t for_all = plain_mode(old) & S_IRWXO;
   const mode_t allowed = has_readers ? old.mode : for_all << 3 | for_all;
   const mode_t mode = fresh.mode & (allowed | ~mode_t{S_IRWXG | S_IRWXO});

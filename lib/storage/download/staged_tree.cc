@@ -138,8 +138,8 @@ std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
                                                     manifest.cuts});
   staged->entries.reserve(manifest.entries.size());
   for (const Entry& entry : manifest.entries)
-    staged->entries.push_back({entry.kind, staged_name(staged->entries.size()), entry.size_bytes,
-                               entry.target, entry.is_private});
+    staged->entries.push_back(
+        {entry.kind, staged_name(staged->entries.size()), entry.size_bytes, entry.target});
   return staged;
 }
 

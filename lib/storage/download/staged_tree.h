@@ -50,6 +50,7 @@ class StagedTree {
 };
 
 // An update stages its files inside the target, where a glob for the real names must not find them.
+// They have no private marks, since each gets its permissions when it is moved.
 std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest);
 std::string staged_name(std::size_t entry);
 

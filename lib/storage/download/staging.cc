@@ -54,6 +54,7 @@ void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& d
 
 void StoreJob::install_as_release(const fs::path& release) {
   options.placement.is_release = restore_job.ignores_private_top = true;
+  if (!options.placement.private_entries) options.placement.private_entries = PrivateEntries::kKeep;
   restore_job.private_owner =
       private_owner_in(release.parent_path().parent_path(), restore_job.restore);
 }
@@ -454,7 +455,7 @@ Status Staging::finish_entries(const std::vector<bool>& staged, const Bitfield& 
     const Entry& entry = plan_.paths->entries[i];
     const bool is_own_file = entry.is_file() && !files_->is_shared(file++) && !is_linked;
     if (!staged[i] || plan_.links.contains(i)) continue;
-    const bool is_plain = entry.kind == Entry::Kind::kFile && !entry.is_private;
+    const bool is_plain = entry.kind == Entry::Kind::kFile && !entry.is_private();
     const bool is_final = is_fresh && is_plain && entry.size_bytes > 0;
     if (is_own_file && !is_final) P2P_TRY(finisher.finish_file(entry));
     if (entry.kind == Entry::Kind::kEmptyFolder)

@@ -5,13 +5,16 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "content/private_entries.h"
 #include "content/zeros.h"
 #include "os/mounts.h"
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
+#include "storage/download/replaced_target.h"
 #include "storage/files/groups.h"
 #include "storage/records/url_copy.h"
 #include "storage/scan/walk.h"
+#include "storage/update/deletion_rule.h"
 #include "storage/update/update.h"
 
 namespace p2p {
@@ -28,6 +31,26 @@ Status check_owners(const StoreJob& job) {
         return usage_error("--same-owner needs root: ", job.manifest->name,
                            " has files owned by uid ", each.uid);
   return {};
+}
+
+// Leaves --overwrite to an update with the same result, if a swap would delete too much. Returns
+// the notes for the user.
+Result<std::vector<std::string>> plan_overwrite(StoreJob& job) {
+  Placement& placement = job.options.placement;
+  std::vector<std::string> notes;
+  if (!job.options.overwrite || placement.restore == Restore::kNothing) return notes;
+
+  const std::string target = job.target;
+  const Audience top = job.restore_job.limit_for(mark_of_folder(*job.manifest, 0));
+  if (struct stat old{};
+      !placement.is_release && lstat(target.c_str(), &old) == 0 && audience_of(old) < top)
+    notes.push_back(target + " is private now, like its source; run chmod on it to open it again");
+
+  P2P_ASSIGN(const std::string reason, why_not_swapped(*job.manifest, job.target, placement));
+  if (reason.empty()) return notes;
+  placement.updates = placement.deletes = true;
+  notes.push_back(target + " was replaced file by file, since " + reason);
+  return notes;
 }
 
 PlacerResult choose_placer(StoreJob& job) {
@@ -51,6 +74,7 @@ struct Store::Impl {
   std::unique_ptr<Placer> placer;
   Staging staging{job};
   fs::path bypassed_partial;
+  std::vector<std::string> overwrite_notes;
 };
 
 bool Store::is_updated(const fs::path& target, const Placement& placement) {
@@ -82,12 +106,16 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   job.restore_job.policy = options.placement.access;
   if (job.restores()) job.restore_job.groups = match_own_groups(options.placement.source_groups);
   if (options.placement.is_release) job.install_as_release(target);
-  if (options.placement.refuses_private)
+  job.restore_job.private_entries = options.placement.private_entries;
+  if (options.placement.is_release)
+    P2P_TRY(check_has_files(*job.manifest, options.placement.allows_empty, "deploy it"));
+  if (options.placement.private_entries == PrivateEntries::kRefuse)
     P2P_TRY(refuse_private_entries(*job.manifest, job.manifest->name));
   P2P_TRY(check_owners(job));
   if (const auto& copy = options.placement.url_copy)
     P2P_TRY(copy->check_not_overtaken(options.overwrite));
 
+  P2P_SET(impl->overwrite_notes, plan_overwrite(job));
   P2P_SET(impl->placer, choose_placer(job));
   if (Status begun = impl->placer->begin(impl->staging); !begun) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
@@ -164,7 +192,7 @@ Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
 }
 
 std::vector<std::string> Store::notes() const {
-  std::vector<std::string> notes;
+  std::vector<std::string> notes = impl_->overwrite_notes;
   if (impl_->job.restore_job.file_system.lacks_modes)
     notes.push_back("the file system of " + target().string() +
                     " refuses to change modes, so programs are not executable");

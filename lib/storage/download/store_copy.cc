@@ -129,7 +129,8 @@ class Staging::Copier {
   // A link has the mode and the owner of the store's file. Root may later give a private file of a
   // release to another user.
   bool may_link(const Entry& entry, const struct stat& stored) const {
-    if (!entry.is_private) return true;
+    if (!entry.is_private()) return true;
+    if (job_.restore_job.limit_for(entry.audience) != Audience::kOwner) return false;
     return (stored.st_mode & (S_IRWXG | S_IRWXO)) == 0 && stored.st_uid == geteuid() &&
            !(job_.options.placement.is_release && stored.st_uid == 0);
   }
@@ -144,7 +145,8 @@ class Staging::Copier {
 
     const Opened made = try_open_beneath(folder, name, O_RDONLY, 0);
     if (!made.fd) return open_error(shown, made.error_number);
-    return finish_mode(made, entry, staging_.job_.restore_job, shown);
+    RestoreJob& job = staging_.job_.restore_job;
+    return finish_mode(made, entry, job.limit_for(entry.audience), job, shown);
   }
 
   // These two return 0 or an error number.

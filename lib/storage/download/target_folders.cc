@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "content/path_rules.h"
+#include "content/private_entries.h"
 #include "storage/update/permissions.h"
 
 namespace p2p {
@@ -30,7 +31,7 @@ std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vecto
   if (parents.empty()) return {};
   const auto parent_at = [&](std::size_t i) {
     return ContentFolder{parents[i], archive != nullptr ? &archive->folders[i] : nullptr,
-                         std::ranges::binary_search(manifest.private_folders, i)};
+                         mark_of_folder(manifest, i)};
   };
   std::vector<ContentFolder> folders{parent_at(0)};
   std::vector<std::size_t> waiting;  // the folders above the current entry that are not listed yet
@@ -43,7 +44,7 @@ std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vecto
     waiting.clear();
     if (entry.kind == Entry::Kind::kEmptyFolder)
       folders.push_back(
-          {entry.path, archive != nullptr ? &archive->entries[i] : nullptr, entry.is_private});
+          {entry.path, archive != nullptr ? &archive->entries[i] : nullptr, entry.audience});
   }
   for (ContentFolder& folder : folders)
     folder.is_setgid = folder.metadata != nullptr && (folder.metadata->mode & S_ISGID) != 0;
@@ -107,13 +108,13 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   const std::string name = name_part(folder.path);
   if (replaces && unlinkat(parent, name.c_str(), 0) != 0 && errno != ENOENT)
     return system_error("replace", shown_ / folder.path, errno);
-  const bool starts_closed = folder.metadata != nullptr || folder.is_private;
-  if (mkdirat(parent, name.c_str(), starts_closed ? 0700 : 0777) != 0)
+  const Audience at_first = folder.metadata != nullptr ? Audience::kOwner : folder.limit;
+  if (mkdirat(parent, name.c_str(), permissions_of(at_first)) != 0)
     return system_error("create the folder", shown_ / folder.path, errno);
-  if (!starts_closed) return {};
+  if (at_first == Audience::kEverybody) return {};
   P2P_ASSIGN(const Heritage inherited, heritage(folder_part(folder.path)));
   P2P_ASSIGN(const int fd, open(folder.path));
-  if (folder.is_private) return make_private(fd, folder.path);
+  if (folder.metadata == nullptr) return make_private(fd, folder);
   if (!job_.policy.inherits) remove_acls(fd);
   Metadata wanted = *folder.metadata;
   P2P_ASSIGN(const bool keeps_bits,
@@ -123,17 +124,17 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   return restore_metadata(fd, wanted, job_, shown_ / folder.path);
 }
 
-Status TargetFolders::make_private(int fd, std::string_view path) {
-  constexpr mode_t kKept = ALLPERMS & ~(S_IRWXG | S_IRWXO);
+Status TargetFolders::make_private(int fd, const ContentFolder& folder) {
+  const std::string_view path = folder.path;
+  const mode_t lost = ACCESSPERMS & ~permissions_of(folder.limit);
   if (path.empty() && job_.ignores_private_top) return {};
   struct stat status {};
   if (fstat(fd, &status) != 0) return system_error("stat", shown_ / path, errno);
 
   P2P_TRY(give_to_private_owner(fd, status, job_, shown_ / path));
   if (const auto mode = read_only_modes_.find(path); mode != read_only_modes_.end())
-    mode->second &= kKept;
-  if ((status.st_mode & (S_IRWXG | S_IRWXO)) == 0 || fchmod(fd, status.st_mode & kKept) == 0)
-    return {};
+    mode->second &= ~lost;
+  if ((status.st_mode & lost) == 0 || fchmod(fd, status.st_mode & ALLPERMS & ~lost) == 0) return {};
 
   // Only its owner can close a team's folder, and all other users are kept out already.
   if (is_refused_by_file_system(errno) && (status.st_mode & S_IRWXO) == 0) return {};
@@ -172,7 +173,7 @@ Status TargetFolders::prepare(bool replaces) {
     const int fd = cursor_.open(folder.path);
     if (fd >= 0) {
       if (folder.metadata != nullptr) P2P_TRY(restrict(fd, folder));
-      if (folder.is_private) P2P_TRY(make_private(fd, folder.path));
+      if (folder.limit != Audience::kEverybody) P2P_TRY(make_private(fd, folder));
     } else if (is_missing_or_other(errno)) {
       P2P_TRY(create(folder, replaces));
     } else if (folder.path != kLostAndFound) {

@@ -20,13 +20,14 @@ namespace p2p {
 inline constexpr std::string_view kLostAndFound = "lost+found";
 
 struct ContentFolder {
-  std::string_view path;               // "" for the root; points into the manifest
-  const Metadata* metadata = nullptr;  // null if none is restored
-  bool is_private = false;             // by its mark
-  bool is_setgid = false;              // at the source
+  std::string_view path;                  // "" for the root; points into the manifest
+  const Metadata* metadata = nullptr;     // null if none is restored
+  Audience limit = Audience::kEverybody;  // see PathAccess
+  bool is_setgid = false;                 // at the source
 };
 
-// The chosen empty folders, and the folders above chosen entries. Parents come first.
+// The chosen empty folders, and the folders above chosen entries. Parents come first. Each has its
+// mark as its limit.
 std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vector<bool>& chosen,
                                       Restore restore);
 
@@ -39,7 +40,7 @@ class TargetFolders {
   TargetFolders(std::vector<ContentFolder> folders, int root, std::filesystem::path shown,
                 RestoreJob& job);
 
-  // Creates the missing folders. Takes from the others the access that their metadata or mark
+  // Creates the missing folders. Takes from the others the access that their metadata or limit
   // does not grant, so that no file arrives in a folder that is too open. With `replaces`, a file
   // or symlink in a folder's place is removed.
   Status prepare(bool replaces);
@@ -54,7 +55,7 @@ class TargetFolders {
 
  private:
   Status create(const ContentFolder& folder, bool replaces);
-  Status make_private(int fd, std::string_view path);
+  Status make_private(int fd, const ContentFolder& folder);
   Status restrict(int fd, const ContentFolder& folder) const;
   Result<int> open(std::string_view folder);
 

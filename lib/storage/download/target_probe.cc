@@ -23,7 +23,7 @@ Status probe_privacy(const PartialFolder& partial, const std::filesystem::path& 
   if (!is_open) return {};
   return io_error(Cause::kUnsupported, "the file system of ", target.string(),
                   " cannot keep the content's private files from other users; fetch to another "
-                  "one, or seed the content with --private open");
+                  "one, or pass --private open");
 }
 
 }  // namespace
@@ -36,11 +36,13 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
   bool has_private = manifest.private_folders.size() >
                      (job.ignores_private_top && has_private_top(manifest) ? 1U : 0U);
   for (std::size_t i = 0; i < entries.size(); ++i) {
-    has_private |= entries[i] && manifest.entries[i].is_private;
+    has_private |= entries[i] && manifest.entries[i].is_private();
     has_symlink |= entries[i] && manifest.entries[i].kind == Entry::Kind::kSymlink;
     has_hard_link |= entries[i] && restores && manifest.archive->first_names[i] != i;
   }
-  if (has_private && job.restore != Restore::kNothing) P2P_TRY(probe_privacy(partial, target));
+  if (has_private && job.restore != Restore::kNothing &&
+      job.private_entries != PrivateEntries::kOpen)
+    P2P_TRY(probe_privacy(partial, target));
   if (!has_symlink && !restores) return {};
 
   // PartialFolder::remove() knows both names.

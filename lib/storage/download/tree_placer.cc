@@ -20,7 +20,7 @@ namespace fs = std::filesystem;
 
 // Files that other programs have left in the data, such as an editor's backups, are not delivered.
 Status remove_strays(const Manifest& manifest, const Fd& root, const fs::path& shown) {
-  P2P_ASSIGN(const Surplus strays, find_surplus(manifest, {}, {}, root, shown));
+  P2P_ASSIGN(const Surplus strays, find_surplus(manifest, {}, root, shown));
   FolderCursor cursor(root.get());
   for (std::string_view path : strays.all) {
     path.remove_suffix(path.ends_with('/') ? 1 : 0);
@@ -67,7 +67,12 @@ Status TreePlacer::lock(Staging& staging) {
   mount_ = mount_of_descriptor(parent_.get());
   job_.restore_job.file_system = FileSystem::at(shown_parent_);
   P2P_TRY(staging.lock(parent_, shown_parent_, job_.target_name()));
-  if (staging.partial().is_new() || !job_.options.placement.access.inherits) return {};
+  // A store has no group of readers.
+  bool& has_group = job_.restore_job.has_chosen_group;
+  if (job_.restore_job.restore != Restore::kNothing && has_private_marks(*job_.manifest))
+    P2P_SET(has_group, has_chosen_group(parent_.get(), shown_parent_));
+  if (staging.partial().is_new() || !(job_.options.placement.access.inherits || has_group))
+    return {};
 
   // The staged files must not keep access that the folder has withdrawn since.
   P2P_ASSIGN(const Inheritance then, inheritance_of(staging.partial().fd().get(), shown_parent_));
@@ -93,6 +98,7 @@ Status TreePlacer::begin(Staging& staging) {
 
 std::vector<ContentFolder> TreePlacer::chosen_folders() const {
   auto folders = folders_of(*job_.manifest, chosen_entries(), job_.restore_job.restore);
+  for (ContentFolder& folder : folders) folder.limit = job_.restore_job.limit_for(folder.limit);
   if (top_) folders.front().metadata = &*top_;
   return folders;
 }
@@ -160,7 +166,8 @@ Status TreePlacer::finish(Staging& staging) {
   }
   if (job_.is_folder() && has_private_marks(*job_.manifest)) {
     std::vector<ContentFolder> folders = chosen_folders();
-    std::erase_if(folders, [](const ContentFolder& each) { return !each.is_private; });
+    std::erase_if(folders,
+                  [](const ContentFolder& each) { return each.limit == Audience::kEverybody; });
     P2P_TRY(TargetFolders(std::move(folders), staging.data().get(), staging.partial().data_path(),
                           job_.restore_job)
                 .prepare(false));

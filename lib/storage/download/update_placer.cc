@@ -6,6 +6,7 @@
 
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "os/disk_space.h"
 #include "os/mounts.h"
 #include "storage/download/part_record.h"
 #include "storage/download/placer.h"
@@ -17,6 +18,9 @@ namespace p2p {
 namespace {
 
 namespace fs = std::filesystem;
+
+// For the journal, and for the last blocks of the staged files.
+constexpr std::uint64_t kRecordBytes = 64 * 1024;
 
 // Since the plan was made. The update would then change a backup, or open the folder again.
 bool is_moved_or_closed(const UpdatePlan& plan) {
@@ -57,9 +61,14 @@ class UpdatePlacer final : public Placer {
     job_.restore_job.file_system = FileSystem::at(shown_parent_);
 
     Status opened = staging.lock(parent_, shown_parent_, name);
+    const auto is_full = [&] { return !opened && opened.error().code == ErrorCode::kDiskFull; };
+    const bool deletes_before = job_.options.placement.deletes_before;
+    if (deletes_before && (opened || is_full())) {
+      P2P_TRY(delete_first());
+      if (!opened) opened = staging.lock(parent_, shown_parent_, name);
+    }
     if (opened) opened = staging.open(staging_plan());
-    if (opened || opened.error().code != ErrorCode::kDiskFull) return opened;
-    return with_deletion_advice(opened.error());
+    return is_full() && !deletes_before ? with_deletion_advice(opened.error()) : opened;
   }
 
   Status finish(Staging& staging) override {
@@ -170,14 +179,26 @@ class UpdatePlacer final : public Placer {
             .present_files = present_files_};
   }
 
+  Status delete_first() {
+    present_files_->keep_no_descriptors();
+    P2P_TRY(delete_surplus(*plan_, *target_folders_));
+    plan_->on_surplus_deleted();
+
+    const std::uint64_t needed = staging_plan().space.bytes(job_, Bitfield(job_.zeros.size()));
+    const auto disk = disk_space_at(shown_parent_);
+    if (!disk || needed <= disk->free_bytes) return {};
+    return delete_outdated(*plan_, *target_folders_, needed - disk->free_bytes + kRecordBytes);
+  }
+
   // Deletions come last even on a full disk, so that a failed download takes nothing away.
   Error with_deletion_advice(const Error& full) const {
-    const std::uint64_t freeable = surplus_bytes(*plan_).value_or(0);
+    std::uint64_t freeable = surplus_bytes(*plan_).value_or(0);
+    for (const std::size_t entry : plan_->outdated_files())
+      freeable += static_cast<std::uint64_t>(plan_->found(entry).st_blocks) * S_BLKSIZE;
     if (freeable == 0) return full;
-    return full.reworded(full.message, ". The files that the source lacks take ",
-                         format_bytes(freeable),
-                         ", but are deleted only after the download; to remove them yourself "
-                         "first, list them with --dry-run");
+    return full.reworded(full.message, ". The old files take ", format_bytes(freeable),
+                         ", and stay until the new ones are complete; to delete them first, pass "
+                         "--delete-before");
   }
 
   // Completes each file that an update replaces with the chunks that its old version has.

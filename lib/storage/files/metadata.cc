@@ -14,6 +14,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "content/private_entries.h"
+#include "storage/files/folders.h"
 
 namespace p2p {
 namespace {
@@ -214,16 +216,33 @@ Result<Inheritance> inheritance_of(int folder, const fs::path& shown) {
   return inherited;
 }
 
-mode_t finished_mode(const Entry& entry, mode_t found) {
-  const mode_t mode = found & (entry.is_private ? 0600 : 0666);
+Result<bool> has_chosen_group(int folder, const fs::path& shown) {
+  P2P_ASSIGN(const Inheritance inherited, inheritance_of(folder, shown));
+  return inherited != Inheritance();
+}
+
+Result<Audience> audience_within(const fs::path& folder) {
+  P2P_ASSIGN(fs::path path, real_path(folder));
+  Audience narrowest = Audience::kEverybody;
+  for (struct stat status{}; path.has_relative_path(); path = path.parent_path()) {
+    if (stat(path.c_str(), &status) != 0) return system_error("stat", path, errno);
+    narrowest = std::max(narrowest, audience_of(status));
+  }
+  return narrowest;
+}
+
+mode_t finished_mode(const Entry& entry, Audience limit, mode_t found) {
+  const mode_t mode = found & permissions_of(limit) & 0666;
   return entry.kind == Entry::Kind::kExecutable ? with_execute_for_readers(mode) : mode;
 }
 
-Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job, const fs::path& shown) {
-  const mode_t found = file.status.st_mode & 07777, wanted = finished_mode(entry, found);
-  if (entry.is_private) P2P_TRY(give_to_private_owner(file.fd.get(), file.status, job, shown));
+Status finish_mode(const Opened& file, const Entry& entry, Audience limit, RestoreJob& job,
+                   const fs::path& shown) {
+  const mode_t found = file.status.st_mode & 07777, wanted = finished_mode(entry, limit, found);
+  const bool is_private = limit != Audience::kEverybody;
+  if (is_private) P2P_TRY(give_to_private_owner(file.fd.get(), file.status, job, shown));
   if (found == wanted || fchmod(file.fd.get(), wanted) == 0) return {};
-  if (!is_refused_by_file_system(errno) || (entry.is_private && (found & S_IROTH) != 0))
+  if (!is_refused_by_file_system(errno) || (is_private && (found & S_IROTH) != 0))
     return system_error("set the mode of", shown, errno);
   job.file_system.lacks_modes |= (wanted & ~found) != 0;
   return {};
@@ -237,8 +256,8 @@ std::optional<Metadata> metadata_of_new_file(int folder) {
   return metadata ? std::optional(*std::move(metadata)) : std::nullopt;
 }
 
-Status copy_permissions(const Metadata& model, const Entry& entry, const Opened& file,
-                        const std::filesystem::path& shown) {
+Status copy_permissions(const Metadata& model, const Entry& entry, Audience limit,
+                        const Opened& file, const std::filesystem::path& shown) {
   const int fd = file.fd.get();
   const bool has_group = (file.status.st_uid == model.uid && file.status.st_gid == model.gid) ||
                          fchown(fd, model.uid, model.gid) == 0 ||
@@ -253,7 +272,7 @@ Status copy_permissions(const Metadata& model, const Entry& entry, const Opened&
   }
   mode_t mode = has_acl ? model.mode : restorable(model, false, Restore::kUnprivileged).mode;
   if (!has_group) mode = with_group_as_others(mode);
-  if (fchmod(fd, finished_mode(entry, mode)) == 0) return {};
+  if (fchmod(fd, finished_mode(entry, limit, mode)) == 0) return {};
   // Some file systems, such as FAT, have one mode for all files.
   return is_refused_by_file_system(errno) ? Status()
                                           : system_error("set the mode of", shown, errno);

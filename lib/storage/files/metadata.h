@@ -13,6 +13,7 @@
 #include "os/file_system.h"
 #include "os/rooted.h"
 #include "storage/files/access_policy.h"
+#include "storage/update/access_rule.h"
 
 namespace p2p {
 
@@ -48,6 +49,13 @@ struct RestoreJob {
   OwnGroups groups = {};
   bool ignores_private_top = false;
   std::optional<uid_t> private_owner = std::nullopt;  // gets the private entries that root has
+  std::optional<PrivateEntries> private_entries = std::nullopt;
+  bool has_chosen_group = false;  // of the folder that gets a new tree; see FolderAccess
+
+  // For a path in that tree.
+  Audience limit_for(Audience mark) const {
+    return decide_access(mark, std::nullopt, {{}, has_chosen_group}, private_entries).limit;
+  }
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
@@ -64,15 +72,19 @@ Status unless_foreign(Status restored, const struct stat& found, mode_t mode, Re
 // The setgid group and the default ACL that a folder gives to new files.
 using Inheritance = std::pair<std::optional<gid_t>, std::string>;
 Result<Inheritance> inheritance_of(int folder, const std::filesystem::path& shown);
+// Whether it gives either; see FolderAccess.
+Result<bool> has_chosen_group(int folder, const std::filesystem::path& shown);
+// Who can reach the files in an existing folder, by its mode and those of all folders above it.
+Result<Audience> audience_within(const std::filesystem::path& folder);
 
 // The permissions of staged files that have no archived metadata. The kernel gives such a file the
 // group and the ACL of the partial folder, and not those of the folder that it is moved to.
 
-// An executable gets an execute bit for each read bit. Only its owner may use a private file.
-mode_t finished_mode(const Entry& entry, mode_t found);
+// An executable gets an execute bit for each read bit. `limit` is that of PathAccess.
+mode_t finished_mode(const Entry& entry, Audience limit, mode_t found);
 // Sets that mode. If the file system refuses, it only notes a missing execute bit in `job`, unless
 // other users could then read a private file.
-Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job,
+Status finish_mode(const Opened& file, const Entry& entry, Audience limit, RestoreJob& job,
                    const std::filesystem::path& shown);
 
 // Returns the metadata of a new file in the folder, or nothing without O_TMPFILE.
@@ -80,8 +92,8 @@ std::optional<Metadata> metadata_of_new_file(int folder);
 
 // Gives a staged file the mode, the owner and the extended attributes of `model`, as far as this
 // user may, and never more access. Setuid bits and capabilities do not pass to new bytes.
-Status copy_permissions(const Metadata& model, const Entry& entry, const Opened& file,
-                        const std::filesystem::path& shown);
+Status copy_permissions(const Metadata& model, const Entry& entry, Audience limit,
+                        const Opened& file, const std::filesystem::path& shown);
 
 // For RestoreJob::private_owner in a release of this deployment. Only root has one.
 std::optional<uid_t> private_owner_in(const std::filesystem::path& deployment, Restore restore);

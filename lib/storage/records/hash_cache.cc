@@ -108,6 +108,15 @@ Status HashCache::save_manifest(const ContentId& content, ByteView encoded) cons
   return write(folder_ / (content.hex() + ".manifest"), encoded);
 }
 
+std::optional<ContentId> HashCache::load_copied(const Digest& place) const {
+  const auto bytes = read(folder_ / (place.hex() + ".copy"));
+  return bytes ? id_of_hex<ContentId>(std::string(text_of(*bytes))) : std::nullopt;
+}
+
+Status HashCache::save_copied(const Digest& place, const ContentId& content) const {
+  return write(folder_ / (place.hex() + ".copy"), bytes_of(content.hex()));
+}
+
 FileIndex HashCache::load_index(const Digest& key) const {
   const auto bytes = read(file_of(key, Kind::kIndex));
   return bytes ? decode_file_index(*bytes, key.view()).value_or({}) : FileIndex();

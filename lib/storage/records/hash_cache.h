@@ -61,6 +61,10 @@ class HashCache {
   std::optional<Bytes> load_manifest(const ContentId& content) const;
   Status save_manifest(const ContentId& content, ByteView encoded) const;
 
+  // So does the note that the copy at a path is of this content. `place` is from key_of().
+  std::optional<ContentId> load_copied(const Digest& place) const;
+  Status save_copied(const Digest& place, const ContentId& content) const;
+
   // So do the indexes of copies of URLs. A missing one is empty.
   FileIndex load_index(const Digest& key) const;
   void save_index(const Digest& key, const FileIndex& index) const;

@@ -79,26 +79,6 @@ std::size_t UrlCopy::number_of(const Entry& entry) const {
   return static_cast<std::size_t>(found - all.begin());
 }
 
-SyncSituation UrlCopy::situation() const {
-  const auto is_data = [](const Entry& each) {
-    return each.is_file() && !is_emr_marker(each.path);
-  };
-  SyncSituation now{.has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
-                    .allows_empty = placement_.allows_empty};
-
-  std::error_code ignored;
-  if (needs_all_)
-    now.target = SyncSituation::Target::kPassedOn;
-  else if (!placement_.updates && may_exist(target_) && !is_empty(target_, ignored))
-    now.target = SyncSituation::Target::kOverwritten;
-
-  const auto is_file = [&](const std::string& path) {
-    return !is_emr_marker(path) && !open_folder(target_ / path);
-  };
-  now.would_delete_files = !now.has_data && deletable_ && std::ranges::any_of(*deletable_, is_file);
-  return now;
-}
-
 Error missing_objects_error(const std::vector<std::string>& paths) {
   Error why = corrupt_error(paths.front(), " is listed, but not found");
   if (paths.size() > 1) absl::StrAppend(&why.message, ", like ", paths.size() - 1, " more");
@@ -106,21 +86,6 @@ Error missing_objects_error(const std::vector<std::string>& paths) {
   for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedMissing); ++i)
     absl::StrAppend(&why.message, " --except ", exclude_argument(paths[i]));
   return why;
-}
-
-Status UrlCopy::check_verdict() const {
-  constexpr char kNoObjects[] = "there are no objects under the prefix";
-  switch (verdict_) {
-    case SyncVerdict::kCommit:
-      break;
-    case SyncVerdict::kRefuseEmpty:
-      return usage_error(Cause::kNotFound, kNoObjects,
-                         "; only --update --delete --allow-empty empties a copy");
-    case SyncVerdict::kRefuseEmptyUpdate:
-      return usage_error(Cause::kNotFound, kNoObjects, "; nothing was changed. To empty ",
-                         target_.string(), ", pass --allow-empty");
-  }
-  return {};
 }
 
 UrlCopy::Record UrlCopy::find_record(const FileStamp& stamp, const Digest& key) const {
@@ -181,11 +146,9 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   if (placement_.deletes && !deletable_ && objects.manifest->root == Manifest::Root::kFolder) {
     P2P_ASSIGN(
         Surplus existing,
-        root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
+        root ? find_surplus({Manifest::Root::kFolder}, {patterns_}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  verdict_ = sync_verdict_for(situation());
-  P2P_TRY(check_verdict());
   if (!placement_.updates) return held;
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);

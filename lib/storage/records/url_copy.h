@@ -14,12 +14,8 @@
 #include "storage/download/place.h"
 #include "storage/records/file_index.h"
 #include "storage/records/suspects.h"
-#include "storage/update/sync_rule.h"
 
 namespace p2p {
-
-// EMR marks a folder by such an object. It is copied as a file, but is no sign of data.
-inline bool is_emr_marker(std::string_view path) { return path.ends_with("_$folder$"); }
 
 // The checksum that a store lists in place of a hash of its own. It confirms a file only together
 // with other evidence.
@@ -46,9 +42,6 @@ class UrlCopy {
 
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
-
-  // For a target that is passed on as the whole source. Before compare().
-  void require_all() { needs_all_ = true; }
 
   const PartPatterns& patterns() const { return patterns_; }
   // Its manifest is null before compare(). Its ids have no weak checksums.
@@ -83,8 +76,6 @@ class UrlCopy {
                      const std::stop_token& stop) const;
   bool is_weakly_confirmed(const Opened& file, const FileId& id, Record record,
                            const std::stop_token& stop) const;
-  SyncSituation situation() const;
-  Status check_verdict() const;
   std::filesystem::path root_path() const;
   std::uint64_t indexed_stamp(const FileStamp& stamp) const;
   FileIndex load_index() const;
@@ -95,8 +86,6 @@ class UrlCopy {
   const Placement placement_;
   const PartPatterns patterns_;
   const WeakChecksum weak_checksum_;
-  bool needs_all_ = false;
-  SyncVerdict verdict_ = SyncVerdict::kCommit;
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;

@@ -474,8 +474,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
 }
 
 std::vector<bool> private_in_store(const Manifest& manifest) {
-  return manifest.archive ? private_entries(manifest)
-                          : transformed(manifest.entries, &Entry::is_private);
+  return manifest.archive
+             ? private_entries(manifest)
+             : transformed(manifest.entries, [](const Entry& each) { return each.is_private(); });
 }
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files) {

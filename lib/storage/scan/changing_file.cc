@@ -3,22 +3,36 @@
 #include <filesystem>
 
 namespace p2p {
+namespace {
+
+// Those of vim are .NAME.swp, .NAME.swo and so on down to .NAME.swa; nano and Kate have their own.
+bool is_swap_file(std::string_view name) {
+  if (!name.starts_with('.')) return false;
+  const bool is_of_vim =
+      name.back() >= 'a' && name.back() <= 'p' && name.substr(0, name.size() - 1).ends_with(".sw");
+  return is_of_vim || name.ends_with(".kate-swp");
+}
+
+}  // namespace
 
 VersionTrust judge_changing_file(const ChangingFile& file) {
   using enum ChangingFile::Activity;
   using Warning = VersionTrust::Warning;
   using Spares = VersionTrust::Spares;
   using Writing = VersionTrust::Writing;
-  if (file.activity == kNone && !file.writer) return {};
+  if ((file.activity == kNone && !file.writer) || is_swap_file(file.name)) return {};
   if (file.activity != kGrowing && file.age >= kIdleWriterTime) return {};
 
   const std::uint64_t size = file.size_bytes;
   const bool is_text = begins_like_text(file.head);
   if (file.writer && !file.writer->appends) {
-    const Spares spares = file.writer->is_stderr ? Spares::kNothing : Spares::kAll;
-    if (!is_text) return {size, Warning::kHalfSaved, spares, Writing::kEmptyOrBinary};
-    if (!file.writer->is_stderr) return {size, Warning::kHalfSaved, spares, Writing::kText};
-    return {.warning = Warning::kIfShorter, .writing = Writing::kText};
+    // An empty file is more often a lock than a checkpoint that has just been begun.
+    const Spares others = size == 0 ? Spares::kItsExtension : Spares::kAll;
+    const Spares spares = file.writer->is_stderr ? Spares::kNothing : others;
+    if (size == 0) return {size, Warning::kNone, spares, Writing::kEmptyOrText};
+    if (!is_text) return {size, Warning::kHalfSaved, spares, Writing::kBinary};
+    if (!file.writer->is_stderr) return {size, Warning::kHalfSaved, spares, Writing::kEmptyOrText};
+    return {.warning = Warning::kIfShorter, .writing = Writing::kEmptyOrText};
   }
 
   // The writer appends, or is not visible. logrotate leaves a log empty.

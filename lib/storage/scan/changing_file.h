@@ -25,6 +25,7 @@ struct ChangingFile {
   std::uint64_t size_bytes = 0;
   std::optional<VisibleWriter> writer = std::nullopt;
   std::chrono::nanoseconds age{};  // of its last write
+  std::string_view name = {};
 };
 
 struct VersionTrust {
@@ -34,7 +35,7 @@ struct VersionTrust {
   // The files that are not deleted, since one of them may be its last whole version.
   enum class Spares : std::uint8_t { kNothing, kItsExtension, kAll } spares = Spares::kNothing;
   // A visible program writes it without appending, so it may only extend a copy.
-  enum class Writing : std::uint8_t { kNone, kText, kEmptyOrBinary } writing = Writing::kNone;
+  enum class Writing : std::uint8_t { kNone, kEmptyOrText, kBinary } writing = Writing::kNone;
 
   bool operator==(const VersionTrust&) const = default;
 };

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 #include <map>
-#include <set>
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
@@ -20,8 +19,8 @@ std::string with_article(Entry::Kind kind) {
 class Comparison {
  public:
   Comparison(const Manifest& expected, const Manifest& found, Restore restore,
-             const FileSystem& file_system)
-      : expected_(expected), found_(found), restore_(restore), file_system_(file_system) {}
+             const std::filesystem::path& root)
+      : expected_(expected), found_(found), restore_(restore), root_(root) {}
 
   std::vector<std::string> run(const Part& part) {
     std::size_t have = 0;
@@ -29,16 +28,14 @@ class Comparison {
       if (!part.chosen[want]) continue;
       const Entry& entry = expected_.entries[want];
       for (; have < found_.entries.size() && found_.entries[have].path < entry.path; ++have)
-        add_unpaired("not in the content: ", found_.entries[have]);
+        add_extra(found_.entries[have]);
       if (have < found_.entries.size() && found_.entries[have].path == entry.path)
         compare_entries(want, have++);
       else
         add_unpaired("missing: ", entry);
     }
-    for (; have < found_.entries.size(); ++have)
-      add_unpaired("not in the content: ", found_.entries[have]);
+    for (; have < found_.entries.size(); ++have) add_extra(found_.entries[have]);
     if (has_metadata()) compare_folders();
-    compare_private_folders();
     return std::move(lines_);
   }
 
@@ -51,6 +48,15 @@ class Comparison {
 
   void add_unpaired(const char* what, const Entry& entry) {
     if (!is_lost_and_found(entry)) lines_.push_back(what + entry.path);
+  }
+
+  // A folder that has only excluded files is listed as an empty one, but no update deletes it.
+  void add_extra(const Entry& entry) {
+    std::error_code failure;
+    const bool has_excluded = entry.kind == Entry::Kind::kEmptyFolder &&
+                              !expected_.excludes.empty() &&
+                              !std::filesystem::is_empty(root_ / entry.path, failure) && !failure;
+    if (!has_excluded) add_unpaired("not in the content: ", entry);
   }
 
   void add(std::string_view path, const std::string& problem) {
@@ -70,7 +76,6 @@ class Comparison {
     if (want.size_bytes != have.size_bytes)
       return add(want.path,
                  absl::StrCat("has ", have.size_bytes, " bytes, should have ", want.size_bytes));
-    if (want.is_private && !have.is_private) add(want.path, kNotPrivate);
     if (!has_metadata() || is_lost_and_found(want)) return;
     compare_metadata(want.path, expected_.archive->entries[want_index],
                      found_.archive->entries[have_index], want.kind == Entry::Kind::kEmptyFolder);
@@ -111,24 +116,11 @@ class Comparison {
         compare_metadata(paths[i], expected_.archive->folders[i], *have->second, true);
   }
 
-  void compare_private_folders() {
-    if (expected_.private_folders.empty()) return;
-    std::set<std::string_view> open;
-    const std::vector<std::string_view> found_paths = parent_folders(found_, true);
-    for (std::size_t i = 0; i < found_paths.size(); ++i)
-      if (!std::ranges::binary_search(found_.private_folders, i)) open.insert(found_paths[i]);
-
-    const std::vector<std::string_view> paths = parent_folders(expected_);
-    for (const std::uint32_t folder : expected_.private_folders)
-      if (open.contains(paths[folder])) add(paths[folder], kNotPrivate);
-  }
-
-  static constexpr char kNotPrivate[] = "is readable by other users, should be private";
-
   const Manifest& expected_;
   const Manifest& found_;
   Restore restore_;
-  const FileSystem& file_system_;
+  const std::filesystem::path& root_;
+  const FileSystem file_system_ = FileSystem::at(root_);
   // From a group's first name on that side to its first compared entry of `expected_`.
   std::map<std::size_t, std::size_t> expected_groups_, found_groups_;
   std::vector<std::string> lines_;
@@ -143,8 +135,8 @@ const char* kind_text(Entry::Kind kind) {
 
 std::vector<std::string> list_differences(const Manifest& expected, const Part& part,
                                           const Manifest& found, Restore restore,
-                                          const FileSystem& file_system) {
-  return Comparison(expected, found, restore, file_system).run(part);
+                                          const std::filesystem::path& root) {
+  return Comparison(expected, found, restore, root).run(part);
 }
 
 }  // namespace p2p

@@ -19,6 +19,6 @@ const char* kind_text(Entry::Kind kind);
 // ignored.
 std::vector<std::string> list_differences(const Manifest& expected, const Part& part,
                                           const Manifest& found, Restore restore,
-                                          const FileSystem& file_system = {});
+                                          const std::filesystem::path& root = {});
 
 }  // namespace p2p

@@ -64,7 +64,8 @@ class FileCatcher {
     caught.outcome = verdict == WriteWatch::Verdict::kWhole ? kWhole : kGrowing;
     caught.hides_changes = writers == Writers::kSome || age < caught.stamp.clock_step();
     caught.is_text = begins_like_text(head);
-    if (writers != Writers::kNone) caught.trust = judge(file, head, caught, writers);
+    if (writers != Writers::kNone)
+      caught.trust = judge(file, shown.filename(), head, caught, writers);
     // A writer that has just finished was not visible, and may have added the rest.
     if (writers == Writers::kSome && writers_of(file.fd) == Writers::kNone) caught.outcome = kWhole;
     if (wanted.earlier_bytes > caught.trust.max_replaced_bytes.value_or(UINT64_MAX))
@@ -83,8 +84,8 @@ class FileCatcher {
   void forget_writers() { visible_.reset(); }
 
  private:
-  VersionTrust judge(const Opened& file, const std::string& head, const CaughtFile& caught,
-                     Writers writers) {
+  VersionTrust judge(const Opened& file, const std::string& name, const std::string& head,
+                     const CaughtFile& caught, Writers writers) {
     using enum ChangingFile::Activity;
     if (!visible_) visible_.emplace();
     const auto when_quiet = writers == Writers::kSome ? kOpen : kNone;
@@ -92,7 +93,7 @@ class FileCatcher {
     return judge_changing_file(
         {caught.outcome == CaughtFile::Outcome::kGrowing ? kGrowing : when_quiet, head,
          caught.stamp.size_bytes, visible_->of(file.status),
-         std::chrono::nanoseconds(file_clock_ns() - written_ns)});
+         std::chrono::nanoseconds(file_clock_ns() - written_ns), name});
   }
 
   // Fails if the file changes meanwhile.

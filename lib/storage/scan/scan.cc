@@ -1,6 +1,7 @@
 #include "storage/scan/scan.h"
 
 #include <algorithm>
+#include <array>
 #include <set>
 #include <string>
 #include <tuple>
@@ -125,11 +126,20 @@ void adapt_to_expected(const std::vector<fs::path>& paths, const ScanOptions& op
   };
   if (is_expected() || manifest.archive) return;
 
-  const bool has_marks_below_top = !marked_below_top(manifest).empty();
-  set_private_top(manifest, !has_private_top(manifest));
-  if (manifest.root == Manifest::Root::kFolder && is_expected()) return;
-  remove_private_marks(manifest);
-  if (has_marks_below_top && is_expected()) return;
+  // A copy may have lost the group's access, and 0.9.0 has no marks for a group.
+  const auto is_expected_with_any_top = [&] {
+    return std::ranges::any_of(std::array{Audience::kOwner, Audience::kGroup, Audience::kEverybody},
+                               [&](Audience top) {
+                                 set_top_mark(manifest, top);
+                                 return is_expected();
+                               });
+  };
+  if (is_expected_with_any_top()) return;
+  for (const Audience all : {Audience::kOwner, Audience::kGroup, Audience::kEverybody}) {
+    if (!has_private_marks(manifest)) break;
+    set_all_marks(manifest, all);
+    if (is_expected_with_any_top()) return;
+  }
 
   auto walked = walk_as_archive(paths, options);
   if (!walked || walked->manifest.entries != manifest.entries) return;
@@ -221,7 +231,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   WalkOptions how = options.walk();
   if (options.expected) {
     how.tree.private_entries = PrivateEntries::kKeep;
-    how.tree.records_excludes = true;
+    how.tree.records_excludes = how.tree.marks_groups = true;
   }
   P2P_ASSIGN(Walked walked, walk_paths(paths, how));
   const std::int64_t walked_ns = file_clock_ns();

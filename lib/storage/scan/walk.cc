@@ -11,7 +11,6 @@
 #include <map>
 #include <numeric>
 #include <optional>
-#include <set>
 #include <span>
 #include <unordered_map>
 #include <utility>
@@ -52,6 +51,7 @@ class WalkReport {
     kUnreadableLostAndFound,
     kOutsideLink,
     kPrivate,
+    kUnmarked,
     kSetuid,
     kTopics
   };
@@ -97,6 +97,8 @@ constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
     {"symlink leads", "symlinks lead",
      "$0 out of the folder, and may be dangling in a copy: $1; pass -L (--dereference) to seed the "
      "targets instead"},
+    {"private file or folder", "private files or folders",
+     "$0 will be closed to other users in each copy: $1; pass --private open for the usual modes"},
     {"private file or folder", "private files or folders",
      "$0 will be readable by other users in a copy, and through an agent's --http: $1; pass "
      "--private keep for a new link that keeps them private"},
@@ -267,7 +269,7 @@ class Walk {
     mark_private_folders(manifest);
     if (options_.tree.private_entries == PrivateEntries::kRefuse) {
       P2P_TRY(refuse_private_entries(manifest, walked.root));
-      set_private_top(manifest, false);
+      set_top_mark(manifest, Audience::kEverybody);
     }
 
     std::size_t files = 0;
@@ -469,8 +471,8 @@ class Walk {
     if (!names) return refuse(names.error(), path);
     if (names->size() > kMaxEntries) return too_many_entries(shown);
     const bool is_of_volume = name == kLostAndFound && names->empty();
-    if (!is_of_volume) note_lost_mode(path, status, shown);
-    const bool is_private = !is_of_volume && is_marked(status);
+    if (!is_of_volume) note_mode(path, status, shown);
+    const Audience mark = is_of_volume ? Audience::kEverybody : mark_for(status);
     P2P_ASSIGN(Metadata metadata,
                read_metadata(options_.tree.archive ? folder.get() : -1, status, shown));
     const std::size_t found_before = found();
@@ -483,11 +485,11 @@ class Walk {
     ancestors_.pop_back();
 
     if (found() == found_before && !path.empty())
-      add_entry({Entry::Kind::kEmptyFolder, path, 0, "", is_private}, status, std::move(metadata));
+      add_entry({Entry::Kind::kEmptyFolder, path, 0, "", mark}, status, std::move(metadata));
     else if (options_.tree.archive)
       folders_[path] = std::move(metadata);
-    else if (is_private)
-      private_folders_.insert(path);
+    else if (mark != Audience::kEverybody)
+      private_folders_.emplace(path, mark);
     return {};
   }
 
@@ -500,11 +502,11 @@ class Walk {
     P2P_ASSIGN(Metadata metadata, std::move(file.metadata));
 
     const struct stat& status = file.status;
-    note_lost_mode(file.path, status, file.shown);
+    note_mode(file.path, status, file.shown);
     devices_.add(status, file.shown);
     add_entry(
         {(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
-         std::move(file.path), static_cast<std::uint64_t>(status.st_size), "", is_marked(status)},
+         std::move(file.path), static_cast<std::uint64_t>(status.st_size), "", mark_for(status)},
         status, std::move(metadata));
     return {};
   }
@@ -524,30 +526,36 @@ class Walk {
     return {};
   }
 
-  static bool is_closed_to_others(const struct stat& status) {
-    const mode_t needed = S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH;
-    return (status.st_mode & needed) != needed;
+  static Audience audience_at_source(const struct stat& status) {
+    return audience_with(S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH, status.st_mode);
   }
 
-  bool is_marked(const struct stat& status) const {
-    const PrivateEntries rule = options_.tree.private_entries.value_or(PrivateEntries::kOpen);
-    return rule != PrivateEntries::kOpen && !options_.tree.archive && is_closed_to_others(status);
+  Audience mark_for(const struct stat& status) const {
+    const TreeOptions& tree = options_.tree;
+    const bool is_open =
+        tree.private_entries.value_or(PrivateEntries::kOpen) == PrivateEntries::kOpen;
+    const Audience audience =
+        is_open || tree.archive ? Audience::kEverybody : audience_at_source(status);
+    return audience == Audience::kGroup && !tree.marks_groups ? Audience::kOwner : audience;
   }
 
   void mark_private_folders(Manifest& manifest) const {
     if (private_folders_.empty()) return;
     const std::vector<std::string_view> folders = parent_folders(manifest, true);
     for (std::uint32_t i = 0; i < folders.size(); ++i)
-      if (private_folders_.contains(folders[i])) manifest.private_folders.push_back(i);
+      if (const auto mark = private_folders_.find(folders[i]); mark != private_folders_.end())
+        manifest.private_folders.emplace(i, mark->second);
   }
 
-  void note_lost_mode(const std::string& path, const struct stat& status,
-                      const std::string& shown) {
+  void note_mode(const std::string& path, const struct stat& status, const std::string& shown) {
     if (options_.tree.archive) return;
     const auto note = [&](WalkReport::Topic topic) {
       report_.note(topic, path.empty() ? shown : path);
     };
-    if (!options_.tree.private_entries && is_closed_to_others(status)) note(WalkReport::kPrivate);
+    if (audience_at_source(status) != Audience::kEverybody) {
+      if (options_.tree.private_entries == PrivateEntries::kKeep) note(WalkReport::kPrivate);
+      if (!options_.tree.private_entries) note(WalkReport::kUnmarked);
+    }
     if (S_ISREG(status.st_mode) && (status.st_mode & (S_ISUID | S_ISGID)) != 0)
       note(WalkReport::kSetuid);
   }
@@ -602,8 +610,8 @@ class Walk {
   std::vector<std::string> vanished_, skipped_, temporary_;
   std::vector<FileId> ancestors_;
   ChangeTimes devices_;
-  std::vector<FileStamp> stamps_;                       // by entry
-  std::set<std::string, std::less<>> private_folders_;  // that are no entries
+  std::vector<FileStamp> stamps_;                                 // by entry
+  std::map<std::string, Audience, std::less<>> private_folders_;  // that are no entries
   // These are only for an archive.
   std::vector<Metadata> metadata_;  // by entry
   std::unordered_map<std::string, Metadata> folders_;
@@ -617,12 +625,6 @@ Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& opt
   if (!options.name.empty()) return usage_error("--name: " + sound.error().message);
   const Error why = bad_name(path, sound.error());
   return Error{why.code, why.message + "; pass another name with --name"};
-}
-
-// What a path is called by who gave it: `latest.iso` keeps that name, wherever it leads.
-std::string given_name(const fs::path& given, const fs::path& real) {
-  const fs::path last = given.has_filename() ? given.filename() : given.parent_path().filename();
-  return last.empty() || last == "." || last == ".." ? real.filename().string() : last.string();
 }
 
 // The folder that all of them lie in, however deep.
@@ -653,8 +655,14 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 
 }  // namespace
 
+std::string given_name(const fs::path& given, const fs::path& real) {
+  const fs::path last = given.has_filename() ? given.filename() : given.parent_path().filename();
+  return last.empty() || last == "." || last == ".." ? real.filename().string() : last.string();
+}
+
 Status refuse_private_entries(const Manifest& manifest, const std::string& shown) {
-  const std::vector<std::string_view> paths = marked_below_top(manifest);
+  std::vector<std::string_view> paths;
+  for (const auto& [path, mark] : marks_below_top(manifest)) paths.push_back(path);
   if (paths.empty()) return {};
 
   std::string found = " is private";

@@ -59,6 +59,9 @@ struct Walked {
 Result<Walked> walk_paths(const std::vector<std::filesystem::path>& paths,
                           const WalkOptions& options);
 
+// The name of one of several paths in their content: `latest.iso` keeps it, wherever it leads.
+std::string given_name(const std::filesystem::path& given, const std::filesystem::path& real);
+
 // kUsage if anything but the top folder is marked private. `shown` names the content.
 Status refuse_private_entries(const Manifest& manifest, const std::string& shown);
 

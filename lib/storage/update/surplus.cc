@@ -8,8 +8,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "content/path_rules.h"
 #include "content/unmatched_patterns.h"
 #include "os/mounts.h"
@@ -19,6 +17,7 @@
 #include "storage/download/target_folders.h"
 #include "storage/files/folders.h"
 #include "storage/files/placeholders.h"
+#include "storage/scan/source_excludes.h"
 
 namespace p2p {
 namespace {
@@ -27,73 +26,6 @@ struct Child {
   std::string name;
   bool is_folder = false, may_be_link = false;
 };
-
-bool matches_any(const std::string& pattern, const Manifest& manifest, const Surplus& surplus) {
-  UnmatchedPatterns unmatched({{}, {pattern}});
-  unmatched.add(manifest);
-  for (const std::string_view path : surplus.all) {
-    const bool is_folder = path.ends_with('/');
-    unmatched.add(path.substr(0, path.size() - (is_folder ? 1 : 0)), is_folder);
-  }
-  return unmatched.left().except.empty();
-}
-
-// A pattern that begins with the target's own path would not protect the files that its rest names.
-Status check_start(const std::string& pattern, const Fd& target, const std::filesystem::path& shown,
-                   const Manifest& manifest, const Surplus& surplus) {
-  std::error_code ignored;
-  for (const auto& path : {shown, shown.filename(), std::filesystem::absolute(shown, ignored)}) {
-    if (pattern.size() <= path.native().size() + 1 || !is_below(pattern, path.native())) continue;
-
-    const std::string rest = pattern.substr(path.native().size());
-    const bool is_repeated_inside =
-        faccessat(target.get(), path.relative_path().c_str(), F_OK, AT_SYMLINK_NOFOLLOW) == 0;
-    if (!is_repeated_inside && matches_any(rest, manifest, surplus))
-      return usage_error("--except '", pattern,
-                         "' would protect nothing from --delete, since patterns "
-                         "start inside the target; write '",
-                         rest, "'");
-  }
-  return {};
-}
-
-// Whether the commas may be meant as separators, as other flags have them. They are not in "*,v",
-// "*.c,v" (the files of RCS), "*,cover", "[a,b]*" and "a\,b".
-bool may_be_list(const std::string& pattern) {
-  if (pattern.ends_with(",v")) return false;
-  std::size_t start = 0;
-  for (std::size_t at = 0; at <= pattern.size(); ++at) {
-    if (at == pattern.size() || pattern[at] == ',') {
-      const bool is_only_wildcards = at > start && pattern.find_first_not_of("*?/", start) >= at;
-      if (is_only_wildcards || at == pattern.size()) return start > 0 && !is_only_wildcards;
-      start = at + 1;
-    } else if (pattern[at] == '\\') {
-      ++at;
-    } else if (pattern[at] == '[' && pattern.find(']', at) != pattern.npos) {
-      at = pattern.find(']', at);
-    }
-  }
-  return false;
-}
-
-Status check_not_list(const std::string& pattern, const Surplus& surplus) {
-  std::vector<std::string> names =
-      absl::StrSplit(pattern, absl::ByAnyChar(", {}"), absl::SkipEmpty());
-  // A shell would have expanded "*.{log,tmp}" without the quotes.
-  if (const std::size_t open = pattern.find('{'), close = pattern.find('}', open);
-      close != pattern.npos)
-    for (const absl::string_view each :
-         absl::StrSplit(pattern.substr(open + 1, close - open - 1), ','))
-      names.push_back(absl::StrCat(pattern.substr(0, open), each, pattern.substr(close + 1)));
-  auto listed = NamePatterns::parse(names);
-  if (!listed || !may_be_list(pattern)) return {};
-  for (const std::string& path : surplus.all)
-    if (!path.ends_with('/') && listed->match(path, false))
-      return usage_error("--except '", pattern, "' is one pattern, and would not protect ", path,
-                         " from --delete; repeat --except for each pattern, or write \\, "
-                         "for a comma in a name");
-  return {};
-}
 
 // By its shape, since it may be another user's, and its process need not be running.
 bool is_own_folder(const Fd& folder, const std::vector<Listed>& names) {
@@ -187,7 +119,8 @@ class SurplusSearch {
     return is_emptied;
   }
 
-  NamePatterns spared, excluded;
+  NamePatterns excluded;
+  ExcludeCheck own_doubts{{}}, source_doubts{{}};
   bool has_spared = false;
   Surplus found;
   UnmatchedPatterns unmatched;
@@ -201,21 +134,16 @@ class SurplusSearch {
     const bool leads_to_folder = child.is_folder || !end || (*end && S_ISDIR((*end)->st_mode));
     unmatched.add(path, leads_to_folder);
     // A file that the content replaces is no surplus; a folder in a file's place is.
-    if (!child.is_folder && entry_at(manifest_, path) != nullptr) return false;
-    const bool is_content_folder = has_folder(manifest_, path);
-    if (!child.is_folder && is_content_folder) return false;
+    const bool is_replaced = !child.is_folder && entry_at(manifest_, path) != nullptr;
+    const bool is_content_folder = !is_replaced && has_folder(manifest_, path);
+    if ((is_replaced || is_content_folder) && !own_doubts.empty() &&
+        !excepted_.match(path, child.is_folder))
+      own_doubts.add(path, child.is_folder, true);
+    if (is_replaced || (!child.is_folder && is_content_folder)) return false;
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
-    if (excepted_.match(path, leads_to_folder) || excluded.match(path, leads_to_folder))
-      return false;
-    if (spared.match_itself(path, leads_to_folder)) {
-      if (!std::exchange(has_spared, true))
-        found.notes.push_back("not deleting " + (shown_ / path).string() +
-                              " and the like, which rsync would exclude; start a pattern with '/' "
-                              "to match only at the top");
-      return false;
-    }
+    if (is_protected(path, leads_to_folder, is_content_folder)) return false;
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
     if (!child.is_folder && is_placeholder(folder.get(), child.name)) {
       if (is_selected) found.placeholders.push_back(path);
@@ -241,6 +169,24 @@ class SurplusSearch {
     }
     if (!is_selected) return false;
     found.all.push_back(child.is_folder ? path + "/" : path);
+    return true;
+  }
+
+  bool is_protected(const std::string& path, bool is_folder, bool is_content_folder) {
+    const bool is_excluded = excluded.match(path, is_folder);
+    if (is_excluded || excepted_.match(path, is_folder)) {
+      own_doubts.add_harmless(path, is_folder);
+      if (is_excluded && found.first_excluded.empty()) found.first_excluded = path;
+      return true;
+    }
+
+    const bool has_other_reading = source_doubts.add(path, is_folder, false);
+    if (!own_doubts.add(path, is_folder, is_content_folder) && !has_other_reading) return false;
+    if (found.first_excluded.empty()) found.first_excluded = path;
+    if (!std::exchange(has_spared, true))
+      found.notes.push_back("not deleting " + (shown_ / path).string() +
+                            " and the like, which an exclude may have been meant for; a pattern "
+                            "that starts with '/' matches only at the top of the folder");
     return true;
   }
 
@@ -305,24 +251,24 @@ void spare_extensions(Surplus& surplus, const Manifest& manifest,
   });
 }
 
-Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
-                             const std::vector<std::string>& unmatched, const Fd& target,
-                             const std::filesystem::path& shown,
-                             const std::vector<std::string>& spared,
-                             const std::vector<std::string>& excluded) {
-  P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
-  P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
-  SurplusSearch search(manifest, std::move(filter), std::move(excepted), unmatched, shown);
-  P2P_ASSIGN(search.spared, NamePatterns::parse(spared));
-  P2P_ASSIGN(search.excluded, NamePatterns::parse(excluded));
+Result<Surplus> find_surplus(const Manifest& manifest, const SurplusRules& rules, const Fd& target,
+                             const std::filesystem::path& shown) {
+  P2P_ASSIGN(PartFilter filter, PartFilter::parse(rules.patterns));
+  P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(rules.patterns.except));
+  SurplusSearch search(manifest, std::move(filter), std::move(excepted), rules.unmatched, shown);
+  P2P_ASSIGN(search.excluded, NamePatterns::parse(rules.excludes));
+
+  const ExcludeTop top = exclude_top(shown, manifest.name);
+  P2P_ASSIGN(std::vector<DoubtfulExclude> doubts, doubts_about(rules.unmatched, top));
+  doubts.insert(doubts.end(), rules.doubts.begin(), rules.doubts.end());
+  search.own_doubts = ExcludeCheck(doubts);
+  search.source_doubts = ExcludeCheck(doubts_about(rules.excludes, top).value_or({}));
+
   P2P_TRY(search.search(target, "", 0));
-  for (const std::string& pattern : patterns.except)
-    P2P_TRY(check_start(pattern, target, shown, manifest, search.found));
+  for (const Entry& entry : manifest.entries) search.own_doubts.add_harmless(entry.path, false);
+  P2P_TRY(search.own_doubts.verdict(shown / ""));
   search.unmatched.add(manifest);
-  for (const std::string& pattern : search.unmatched.left().except)
-    P2P_TRY(check_not_list(pattern, search.found));
-  if (!search.has_spared && std::ranges::find_first_of(spared, unmatched) == spared.end())
-    search.found.unused_patterns = search.unmatched.left().except;
+  if (!search.has_spared) search.found.unused_patterns = search.unmatched.left().except;
   return std::move(search.found);
 }
 

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "content/exclude_check.h"
 #include "content/part.h"
 #include "os/rooted.h"
 
@@ -21,18 +22,23 @@ struct Surplus {
   std::vector<std::string> placeholders;
   std::vector<std::string> unused_patterns;  // of `unmatched`: they match nothing here either
   std::size_t withheld = 0;                  // by spare_extensions()
+  std::string first_excluded;                // a path that stays because of the source's excludes
+};
+
+struct SurplusRules {
+  PartPatterns patterns = {};
+  // The patterns of --except that may match nothing in the source. The user has given them to this
+  // command, so an evident mistake is refused, as it is for `doubts`.
+  std::vector<std::string> unmatched = {};
+  std::vector<DoubtfulExclude> doubts = {};
+  std::vector<std::string> excludes = {};  // of the source; none of them is refused
 };
 
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders
 // above them, the lost+found at the top, and the stores, state folders and unfinished fetches of
-// p2p. Follows no symlink. `unmatched`: the patterns of --except that may match nothing in the
-// source. `spared`: further patterns of paths that stay, with a note. `excluded`: the same, without
-// one.
-Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
-                             const std::vector<std::string>& unmatched, const Fd& target,
-                             const std::filesystem::path& shown,
-                             const std::vector<std::string>& spared = {},
-                             const std::vector<std::string>& excluded = {});
+// p2p. Also keeps what the excludes match in any reading. Follows no symlink.
+Result<Surplus> find_surplus(const Manifest& manifest, const SurplusRules& rules, const Fd& target,
+                             const std::filesystem::path& shown);
 
 // Removes the paths that are not in `earlier`, which is sorted, and the folders above them.
 void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier);

@@ -41,12 +41,14 @@ class Mover {
     if (source < 0) return system_error("move into place", plan_.shown_root() / path, errno);
     const bool keeps =
         restores_ && job_.restore != Restore::kAll && plan_.first_name(entry) == entry;
-    if (keeps || !restores_) set_group(entry, folder, source, name_part(from));
+    struct stat above {};
+    if (fstat(folder, &above) != 0) return system_error("stat", plan_.shown_root() / path, errno);
+    if (keeps || !restores_) set_owner(entry, above, source, name_part(from));
     if (keeps) P2P_TRY(keep_acl(entry, folder, source, name_part(from)));
     if (keeps) P2P_TRY(give_new_group(entry, source, name_part(from)));
     if (!restores_ && plan_.manifest().entries[entry].is_file())
-      P2P_TRY(
-          set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
+      P2P_TRY(set_permissions(entry, folder, above,
+                              try_open_beneath(source, name_part(from), O_RDONLY, 0)));
     // The rename fails if this does.
     if (is_folder) remove_empty_folder(folder, name, plan_.root().get());
 
@@ -60,20 +62,30 @@ class Mover {
   }
 
  private:
-  // The staged file `name` has the group that `source` gives, but needs that of the file which it
-  // replaces, or else the one that `folder` gives. A user outside a group cannot set it.
-  void set_group(std::size_t index, int folder, int source, const std::string& name) const {
+  bool keeps_old_owner(std::size_t index, const struct stat& folder) const {
+    const struct stat& old = plan_.found(index);
+    return S_ISREG(old.st_mode) && keeps_owner(old, folder, geteuid());
+  }
+
+  // The staged file `name` has the group that `source` gives, but needs the owner and the group of
+  // the file which it replaces, or else the group that `folder` gives. Only root can set an owner,
+  // and a user outside a group cannot set that.
+  void set_owner(std::size_t index, const struct stat& folder, int source,
+                 const std::string& name) const {
     const bool is_file = plan_.manifest().entries[index].is_file();
     if (!is_file && (!restores_ || job_.file_system.follows_symlinks)) return;
-    const auto set = [&](gid_t group) {
-      return fchownat(source, name.c_str(), uid_t(-1), group, AT_SYMLINK_NOFOLLOW) == 0;
+    const auto set = [&](gid_t group, uid_t user = uid_t(-1)) {
+      return fchownat(source, name.c_str(), user, group, AT_SYMLINK_NOFOLLOW) == 0;
     };
-    struct stat at = plan_.found(index);
-    if (is_file && S_ISREG(at.st_mode) && set(at.st_gid)) return;
-    const bool inherits = fstat(folder, &at) == 0 && (at.st_mode & S_ISGID) != 0;
-    if (inherits && set(at.st_gid)) return;
+    const struct stat& old = plan_.found(index);
+    if (is_file && keeps_old_owner(index, folder) &&
+        (set(old.st_gid, old.st_uid) || set(old.st_gid)))
+      return;
+
+    const bool inherits = (folder.st_mode & S_ISGID) != 0;
+    if (inherits && set(folder.st_gid)) return;
     if (struct stat staged{}; fstat(source, &staged) == 0 && (staged.st_mode & S_ISGID) != 0 &&
-                              !(inherits && staged.st_gid == at.st_gid))
+                              !(inherits && staged.st_gid == folder.st_gid))
       set(getegid());
   }
 
@@ -117,20 +129,40 @@ class Mover {
     return system_error("keep the permissions of", shown, errno);
   }
 
-  Status set_permissions(std::size_t index, int folder, const Opened& file) {
+  // The permissions of the file that `staged` replaces. Its own owner and group stand for those
+  // that it must not get.
+  Result<Metadata> old_permissions(std::size_t index, int folder, const struct stat& above,
+                                   const struct stat& staged) const {
+    const auto shown = plan_.shown_root() / plan_.path_of(index);
+    const Opened old = try_open_beneath(folder, shown.filename(), O_RDONLY, 0);
+    P2P_ASSIGN(Metadata model, read_metadata(old.fd.get(), plan_.found(index), shown));
+    if (!old.fd) {
+      P2P_ASSIGN(std::string acl, read_acl(folder, shown.filename(), shown));
+      if (!acl.empty()) model.xattrs = {{kAccessAcl, std::move(acl)}};
+    }
+    if (keeps_old_owner(index, above)) return model;
+
+    const mode_t mode = plain_mode(model);
+    return Metadata{model.gid == staged.st_gid ? mode : with_group_as_others(mode), staged.st_uid,
+                    staged.st_gid};
+  }
+
+  Status set_permissions(std::size_t index, int folder, const struct stat& above,
+                         const Opened& file) {
     const Entry& entry = plan_.manifest().entries[index];
     const std::string& path = plan_.path_of(index);
     const auto shown = plan_.shown_root() / path;
+    const Audience limit = plan_.limit_of(index);
     if (!file.fd) return open_error(shown, file.error_number);
-    if (struct stat status = plan_.found(index); S_ISREG(status.st_mode)) {
-      const Opened old = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
-      if (!old.fd) status.st_mode &= ~mode_t{S_IRWXG};  // it may be the mask of an ACL
-      P2P_ASSIGN(const Metadata model, read_metadata(old.fd.get(), status, shown));
-      return copy_permissions(model, entry, file, shown);
+    if (S_ISREG(plan_.found(index).st_mode)) {
+      P2P_ASSIGN(const Metadata model, old_permissions(index, folder, above, file.status));
+      return copy_permissions(model, entry, limit, file, shown);
     }
+
     if (std::exchange(probed_folder_, folder_part(path)) != folder_part(path))
       new_file_ = metadata_of_new_file(folder);
-    return new_file_ ? copy_permissions(*new_file_, entry, file, shown) : Status();
+    return new_file_ ? copy_permissions(*new_file_, entry, limit, file, shown)
+                     : finish_mode(file, entry, limit, job_, shown);
   }
 
   const UpdatePlan& plan_;
@@ -166,7 +198,7 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
   if (archive && job.restore != Restore::kNothing)
     return unless_foreign(restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown),
                           file.status, plan.metadata_of(index).mode, job);
-  return finish_mode(file, entry, job, shown);
+  return finish_mode(file, entry, plan.limit_of(index), job, shown);
 }
 
 }  // namespace
@@ -221,6 +253,23 @@ Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::strin
     changed.add(folder_part(path));
   }
   return changed.sync(plan.root().get(), plan.shown_root());
+}
+
+Status delete_outdated(const UpdatePlan& plan, TargetFolders& folders, std::uint64_t bytes) {
+  std::vector<std::size_t> files = plan.outdated_files();
+  std::uint64_t freed = 0;
+  std::size_t count = 0;
+  for (; count < files.size() && freed < bytes; ++count)
+    freed += static_cast<std::uint64_t>(plan.found(files[count]).st_blocks) * S_BLKSIZE;
+  files.resize(freed < bytes ? 0 : count);
+
+  for (const std::size_t entry : files) {
+    const std::string& path = plan.path_of(entry);
+    P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
+    if (const int failure = try_unlink(folder, name_part(path)); failure != 0 && failure != ENOENT)
+      return system_error("remove", plan.shown_root() / path, failure);
+  }
+  return {};
 }
 
 Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {

@@ -23,6 +23,8 @@ Status sync_staged(const UpdatePlan& plan, const StagedTree& staged);
 Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix = {});
 // The disk space that this frees.
 Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan);
+// Deletes as few of the plan's outdated files as free so many bytes, or none if they cannot.
+Status delete_outdated(const UpdatePlan& plan, TargetFolders& folders, std::uint64_t bytes);
 
 // Moves the staged files, which must be synced, changes metadata, deletes the surplus, and syncs
 // the folders. `folders` must be those of the plan; the caller calls its finish(). After a crash,

@@ -13,6 +13,7 @@
 #include "content/file_cuts.h"
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
+#include "content/private_entries.h"
 #include "content/repeats.h"
 #include "content/unmatched_patterns.h"
 #include "os/mounts.h"
@@ -27,6 +28,7 @@
 #include "storage/records/url_copy.h"
 #include "storage/reuse/planner.h"
 #include "storage/scan/scan.h"
+#include "storage/update/deletion_rule.h"
 #include "storage/update/target_hashes.h"
 
 namespace p2p {
@@ -63,14 +65,15 @@ bool has_size(const struct stat& status, const Entry& entry) {
   return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
 }
 
-bool is_shared_by_mode(const struct stat& status) {
-  return (status.st_mode & (S_IRWXG | S_IRWXO)) != 0;
+bool exceeds(const struct stat& status, Audience limit) {
+  return (status.st_mode & ACCESSPERMS & ~permissions_of(limit)) != 0;
 }
 
-// For a file without archived metadata.
-bool has_wrong_mode(const struct stat& status, const Entry& entry) {
-  return (entry.kind == Entry::Kind::kExecutable) != ((status.st_mode & S_IXUSR) != 0) ||
-         (entry.is_private && is_shared_by_mode(status));
+Error too_open(const fs::path& path, Audience audience) {
+  return exists_error(path.string(), " is private at the source, but ",
+                      audience == Audience::kGroup ? "its group" : "all users",
+                      " can read it here; nothing was changed. Pass --private keep to close such "
+                      "paths, or --private open to update them with their present modes");
 }
 
 bool links_to(int folder, const std::string& name, const std::string& target) {
@@ -169,13 +172,16 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_TRY(looked);
   P2P_TRY(plan->look_at_folders());
   P2P_SET(plan->surplus_, std::move(surplus));
-  const std::uint64_t limit = options.placement.max_deletes;
-  const std::size_t gone = copy != nullptr && limit != UINT64_MAX ? copy->deleted() : 0;
-  if (const auto& all = plan->surplus_.all; !all.empty() && gone + all.size() > limit)
-    return limit_error("the update would delete ", gone + all.size(),
-                       " of the files and folders in ", target.string(), ", such as ", all.front(),
-                       ", but --max-delete is ", limit, gone == 0 ? "; nothing was changed" : "",
-                       ". --dry-run lists them");
+  P2P_TRY(plan->plan_access());
+  // What replaces a whole folder is a new copy.
+  if (options.overwrite && options.placement.private_entries != PrivateEntries::kOpen &&
+      has_private_top(content)) {
+    plan->folders_.front().limit = mark_of_folder(content, 0);
+    plan->other_lines_.push_back({Change::kMetadata, "./", "mode"});
+  }
+  const bool counts_gone = copy != nullptr && options.placement.max_deletes != UINT64_MAX;
+  P2P_TRY(check_deletions(plan->whole_source(), plan->surplus_.all,
+                          counts_gone ? copy->deleted() : 0, options.placement, target));
   P2P_TRY(plan->check_obstacles());
   P2P_TRY(plan->hash_files(records ? &*records : nullptr, known, options.resume_job));
   P2P_TRY(plan->hash_other_names(options.resume_job));
@@ -186,21 +192,46 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   return plan;
 }
 
+// The content of a URL may have only the objects that the target lacks.
+const Manifest& UpdatePlan::whole_source() const {
+  const UrlCopy* const copy = placement_.url_copy.get();
+  return copy != nullptr && copy->objects().manifest ? *copy->objects().manifest : *manifest_;
+}
+
 Result<Surplus> UpdatePlan::search_surplus() const {
-  if (!placement_.url_copy) {
-    const std::vector<std::string> none;
-    P2P_ASSIGN(
-        Surplus surplus,
-        find_surplus(*manifest_, patterns_, patterns_.except, root_, target_, placement_.spared,
-                     placement_.deletes_excluded ? none : manifest_->excludes));
-    spare_extensions(surplus, *manifest_, placement_.spared_extensions);
-    return surplus;
-  }
-  const ObjectList& objects = placement_.url_copy->objects();
-  P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
-                                           patterns_, objects.unmatched, root_, target_));
-  if (const auto& earlier = placement_.url_copy->deletable()) spare_new_paths(surplus, *earlier);
+  const UrlCopy* const copy = placement_.url_copy.get();
+  SurplusRules rules{patterns_, copy != nullptr ? copy->objects().unmatched : patterns_.except,
+                     placement_.doubts};
+  if (!placement_.deletes_excluded) rules.excludes = manifest_->excludes;
+
+  P2P_ASSIGN(Surplus surplus, find_surplus(whole_source(), rules, root_, target_));
+  spare_extensions(surplus, *manifest_, placement_.spared_extensions);
+  if (copy != nullptr && copy->deletable()) spare_new_paths(surplus, *copy->deletable());
   return surplus;
+}
+
+void UpdatePlan::on_surplus_deleted() {
+  for (std::string& path : std::exchange(surplus_.all, {}))
+    other_lines_.push_back({Change::kDelete, std::move(path), ""});
+}
+
+// Without the file, a resumed update would not know its ACL, or that it was more closed.
+std::vector<std::size_t> UpdatePlan::outdated_files() const {
+  std::vector<std::size_t> files;
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Entry& entry = manifest_->entries[i];
+    const struct stat& status = found(i);
+    if (change_of(i) != Change::kReplace || entry.size_bytes == 0 || !S_ISREG(status.st_mode))
+      continue;
+    const bool keeps_audience = restores_ || audience_of(status) <= entry.audience;
+    const std::string path = shown_root_ / path_of(i);
+    if (status.st_nlink == 1 && keeps_audience && present_share(i) == 0 &&
+        lgetxattr(path.c_str(), kAccessAcl, nullptr, 0) < 0)
+      files.push_back(i);
+  }
+  std::ranges::stable_sort(files, std::greater(),
+                           [&](std::size_t i) { return found(i).st_blocks; });
+  return files;
 }
 
 Status UpdatePlan::review_surplus() {
@@ -229,7 +260,9 @@ Metadata UpdatePlan::metadata_of(std::size_t entry) const { return permissions_o
 bool UpdatePlan::has_own_permissions() const {
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (!S_ISREG(found(i).st_mode)) continue;
-    if (found(i).st_gid != getegid() || entries_[i].has_acl) return true;
+    const bool has_other_owner =
+        found(i).st_uid != geteuid() && placement_.restore != Restore::kAll;
+    if (has_other_owner || found(i).st_gid != getegid() || entries_[i].has_acl) return true;
 
     const bool has_own_mode =
         restores_ ? opens(i) : (found(i).st_mode & (S_IROTH | S_IXUSR)) != S_IROTH;
@@ -252,8 +285,8 @@ std::vector<std::string> UpdatePlan::unused_pattern_notes() const {
     const auto exclude = std::ranges::find(placement_.excludes, pattern, &SourceExclude::pattern);
     if (exclude == placement_.excludes.end())
       by_flag["--except"].except.push_back(pattern);
-    else if (!exclude->has_matched)
-      by_flag[exclude->flag].except.push_back(pattern);
+    else if (exclude->may_be_typo)
+      by_flag["--exclude"].except.push_back(pattern);
   }
 
   std::vector<std::string> notes;
@@ -264,9 +297,11 @@ std::vector<std::string> UpdatePlan::unused_pattern_notes() const {
 }
 
 std::vector<std::string> UpdatePlan::notes() const {
-  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled;
+  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled, wider;
   for (const std::string& note : unused_pattern_notes()) all.push_back(note);
   for (std::size_t i = 0; i < entries_.size(); ++i) {
+    if (entries_[i].access.audiences.is_wider_at_target())
+      wider.push_back(shown_root_ / path_of(i));
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
     if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
     if (restores_ && !placement_.only_adds && permissions_of(i).withheld != Withheld::kNothing)
@@ -288,6 +323,9 @@ std::vector<std::string> UpdatePlan::notes() const {
   note(opened, " will be readable by all users, as in the source");
   note(withheld,
        " will not get the source's group permissions, because of another group or an ACL");
+  note(narrowed_, " will be private, as at the source, in a folder that more users can read");
+  note(wider,
+       ": private at the source, but more users can read it here; pass --private keep to close it");
   note(disabled, " will no longer be executable, since the source is not");
   if (closed_top_note_) all.push_back(*closed_top_note_);
   return all;
@@ -383,7 +421,8 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index,
                read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
     found.difference =
         metadata_difference(metadata_of(index), metadata, false, placement_.restore, file_system_);
-  } else if (entry.is_file() && has_wrong_mode(found.status, entry)) {
+  } else if (entry.is_file() &&
+             (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
     found.difference = "mode";
   }
   if (placement_.only_adds) found.difference.clear();
@@ -404,19 +443,70 @@ Status UpdatePlan::look_at_folders() {
           const FileStatus other,
           root_ ? Looker(root_.get(), target_).look(std::string(folder.path)) : FileStatus());
       if (other && placement_.only_adds) return differs(target_ / folder.path);
-      folder_lines_.push_back({other ? Change::kReplace : Change::kAdd, shown, ""});
+      other_lines_.push_back({other ? Change::kReplace : Change::kAdd, shown, ""});
       continue;
     }
     if (fd < 0 && folder.path == kLostAndFound) continue;
     if (fd < 0 || fstat(fd, &status) != 0) return system_error("stat", target_ / shown, errno);
     has_own_folder_ |=
         status.st_gid != getegid() || (!restores_ && (status.st_mode & S_IXOTH) == 0);
-    const bool is_exempt = folder.path.empty() && placement_.is_release;
-    if (folder.is_private && !is_exempt && is_shared_by_mode(status))
-      folder_lines_.push_back({Change::kMetadata, shown, "mode"});
     if (placement_.only_adds) folders_.back().metadata = nullptr;
     if (folders_.back().metadata != nullptr)
       P2P_TRY(plan_metadata(folders_.back(), fd, status, shown));
+  }
+  return {};
+}
+
+// Nothing for a path on another file system, which the update does not change.
+std::optional<PathAccess> UpdatePlan::plan_access(
+    std::string_view path, Audience mark, std::optional<Audience> existing,
+    const std::map<std::string_view, FolderAccess>& folders) {
+  const auto folder = folders.find(folder_part(path));
+  if (folder == folders.end()) return std::nullopt;
+
+  const PathAccess access =
+      decide_access(mark, existing, folder->second, placement_.private_entries);
+  if (!existing && access.limit > folder->second.audiences.target)
+    narrowed_.push_back(shown_root_ / path);
+  return access;
+}
+
+// Replaces the marks of folders_ by their limits.
+Status UpdatePlan::plan_access() {
+  if (!root_ || !has_private_marks(*manifest_)) return {};
+  std::map<std::string_view, FolderAccess> folders;
+  P2P_SET(folders[""].audiences.target, audience_within(shown_root_.empty() ? "." : shown_root_));
+  P2P_SET(folders[""].has_chosen_group, has_chosen_group(root_.get(), shown_root_));
+
+  FolderCursor cursor(root_.get());
+  for (ContentFolder& folder : folders_) {
+    const Audience mark = std::exchange(folder.limit, Audience::kEverybody);
+    if (folder.path.empty()) continue;
+    struct stat status {};
+    const int fd = cursor.open(folder.path);
+    const bool exists = fd >= 0 && fstat(fd, &status) == 0;
+    const auto existing = exists ? std::optional(audience_of(status)) : std::nullopt;
+    const auto access = plan_access(folder.path, mark, existing, folders);
+    if (!access) continue;
+
+    folder.limit = access->limit;
+    FolderAccess& own = folders[folder.path] = folders.at(folder_part(folder.path));
+    own.audiences = access->audiences;
+    if (exists) P2P_SET(own.has_chosen_group, has_chosen_group(fd, target_ / folder.path));
+    if (exceeds(status, folder.limit))
+      other_lines_.push_back({Change::kMetadata, std::string(folder.path) + "/", "mode"});
+  }
+
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Entry& entry = manifest_->entries[i];
+    if (!part_.chosen[i] || !entry.is_file()) continue;
+    Found& found = entries_[i];
+    const bool exists = S_ISREG(found.status.st_mode);
+    const auto existing = exists ? std::optional(audience_of(found.status)) : std::nullopt;
+    found.access =
+        plan_access(path_of(i), entry.audience, existing, folders).value_or(PathAccess());
+    if (exists && exceeds(found.status, found.access.limit) && !placement_.only_adds)
+      found.difference = "mode";
   }
   return {};
 }
@@ -445,7 +535,7 @@ Status UpdatePlan::plan_metadata(ContentFolder& folder, int fd, const struct sta
   std::string difference = metadata_difference(*folder.metadata, existing.metadata, true,
                                                placement_.restore, file_system_);
   if (!difference.empty())
-    folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
+    other_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
   return {};
 }
 
@@ -786,6 +876,10 @@ Status UpdatePlan::check_obstacles() const {
     if (found.change == Change::kNone || found.change == Change::kUndecided) continue;
     const std::string& path = path_of(i);
     if (placement_.only_adds && found.change != Change::kAdd) return differs(shown_root_ / path);
+    const bool has_new_bytes =
+        found.change == Change::kReplace && manifest_->entries[i].size_bytes > 0;
+    if (has_new_bytes && found.access.audiences.is_wider_at_target())
+      return too_open(shown_root_ / path, found.access.audiences.target);
     if (is_mounted_over(path))
       return exists_error((shown_root_ / path).string(),
                           " must change, but another file system is mounted there; unmount it",
@@ -809,7 +903,7 @@ Status UpdatePlan::check_obstacles() const {
 }
 
 std::vector<UpdatePlan::Line> UpdatePlan::lines() const {
-  std::vector<Line> lines = folder_lines_;
+  std::vector<Line> lines = other_lines_;
   for (std::size_t i = 0; i < entries_.size(); ++i)
     if (const Found& found = entries_[i]; found.change != Change::kNone)
       lines.push_back({found.change, path_of(i),

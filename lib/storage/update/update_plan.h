@@ -9,6 +9,7 @@
 
 #include <deque>
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -67,6 +68,8 @@ class UpdatePlan {
 
   // The entry must be a file or symlink; lines() has the changes of folders.
   Change change_of(std::size_t entry) const { return entries_[entry].change; }
+  // See PathAccess.
+  Audience limit_of(std::size_t entry) const { return entries_[entry].access.limit; }
   // The entry whose file this one is to be a hard link of; else the entry itself.
   std::size_t first_name(std::size_t entry) const { return first_names_[entry]; }
   // As make() found it; st_mode is 0 if there was nothing.
@@ -85,6 +88,10 @@ class UpdatePlan {
   // Takes from the surplus what has become protected, or holds new files, since make(). Errors: as
   // there.
   Status review_surplus();
+  // For Placement::deletes_before: the surplus is gone, and still counts as a change.
+  void on_surplus_deleted();
+  // Files that are to be replaced, and have no chunk that is present. The largest come first.
+  std::vector<std::size_t> outdated_files() const;
   // Sorted by path.
   std::vector<Line> lines() const;
   UpdateCounts counts() const;
@@ -94,7 +101,8 @@ class UpdatePlan {
   std::vector<std::string> notes() const;
   // The warning among them, if any, that the top folder stays more closed than its source.
   const std::optional<std::string>& closed_top_note() const { return closed_top_note_; }
-  // Whether a fresh copy would lose a group, an ACL or a private mode that the target has.
+  // Whether a fresh copy would lose an owner, a group, an ACL or a private mode that the target
+  // has.
   bool has_own_permissions() const;
   // The archive's, without the access that a kept group or ACL must not gain.
   Metadata metadata_of(std::size_t entry) const;
@@ -114,6 +122,7 @@ class UpdatePlan {
     Change change = Change::kNone;
     bool has_acl = false;  // only set if groups are kept
     bool has_xattrs = false;
+    PathAccess access = {};
   };
 
   UpdatePlan() = default;
@@ -121,6 +130,10 @@ class UpdatePlan {
   Status look_at_entries(const HashRecord* known);
   Status look_at_entry(FolderCursor& cursor, std::size_t entry, const FilesWithoutXattrs& plain);
   Status look_at_folders();
+  Status plan_access();
+  std::optional<PathAccess> plan_access(std::string_view path, Audience mark,
+                                        std::optional<Audience> existing,
+                                        const std::map<std::string_view, FolderAccess>& folders);
   Status plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
                        const std::string& shown);
   Permissions permissions_of(std::size_t entry) const;
@@ -138,6 +151,7 @@ class UpdatePlan {
   // A single file is the top of its target, and so gains no permissions.
   bool is_top_file() const { return !name_.empty(); }
   void settle_links();
+  const Manifest& whole_source() const;
   Result<Surplus> search_surplus() const;
   Status check_obstacles() const;
   bool is_mounted_over(std::string_view path) const;
@@ -165,9 +179,10 @@ class UpdatePlan {
   std::vector<ContentFolder> folders_;
   std::deque<Metadata> kept_;          // of the folders that exist
   std::vector<std::string> withheld_;  // folders whose group gets less than in the archive
+  std::vector<std::string> narrowed_;  // new paths that fewer users can read than their folder
   bool has_own_folder_ = false;        // see has_own_permissions()
   std::optional<std::string> closed_top_note_;
-  std::vector<Line> folder_lines_;
+  std::vector<Line> other_lines_;  // of folders, and of the surplus that is gone
   Surplus surplus_;
   Bitfield hashed_, present_;
   ProvenRanges unchanged_;  // since the record, whether present or not

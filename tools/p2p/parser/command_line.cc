@@ -322,12 +322,13 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
       const auto setting = found.find(&flag);
       if (setting == found.end()) continue;
       const std::string where = file.line(setting->second.line);
-      if (std::erase(unset, &flag) == 0) {
+      const bool is_typed = std::erase(unset, &flag) == 0;
+      if (is_typed && !flag.is_cumulative) {
         last_read.overruled.push_back(absl::StrCat(setting->second.path.back(), " in ", where));
         continue;
       }
       give(parser, flag, setting->second);
-      last_read.places[flag.name] = where;
+      if (!is_typed) last_read.places[flag.name] = where;
     }
   return found;
 }

@@ -80,6 +80,8 @@ struct FlagSpec {
   FlagSpec* transform(Validator function) { return set(validator, std::move(function)); }
   // The value is a TIME, which `to_seconds` checks and converts.
   FlagSpec* time(Validator to_seconds);
+  // For a list: typed values follow those of the configuration file, and do not replace them.
+  FlagSpec* adds_to_file() { return set(is_cumulative, true); }
   // For a positional list.
   FlagSpec* at_most_one() { return set(is_single, true); }
 
@@ -107,6 +109,7 @@ struct FlagSpec {
   std::optional<std::pair<std::uint64_t, std::uint64_t>> bounds;
   // A switch that may be followed by a number, which the command gets as a positional argument.
   bool takes_number = false;
+  bool is_cumulative = false;
   bool is_required = false, ignores_case = false, splits_at_commas = false, is_single = false;
 
  private:

@@ -33,7 +33,7 @@ constexpr Duration kAgentStartTimeout = std::chrono::seconds(30);
 struct DeployCommandOptions : InstallOptions {
   std::string folder, action, link, private_entries;
   std::optional<double> linger_seconds;
-  bool overwrite = false, json = false, pin = false;
+  bool overwrite = false, json = false, pin = false, allows_empty = false;
 };
 
 // A --json that is meant for `fetch` only adds the totals of the download, as it did in release.sh,
@@ -132,6 +132,7 @@ class DeployRun {
     how.overwrite = options_.overwrite;
     how.needs_pin = options_.pin;
     how.refuses_private = options_.private_entries == "refuse";
+    how.allows_empty = options_.allows_empty;
     how.prune = chosen.has_value();
     if (!chosen)
       net::log_warn("keeping old releases, because they cannot be unpinned: " +
@@ -346,6 +347,8 @@ void add_deploy(CommandSpec& app, Run& run) {
   add_own_option(*command, "--private MODE", &options->private_entries,
                  "For a link with private files: `keep` them private (the default), or `refuse` it")
       ->one_of({"keep", "refuse"})
+      ->group(FlagGroup::kWriting);
+  add_option(*command, "--allow-empty", options->allows_empty, "Install a release without files")
       ->group(FlagGroup::kWriting);
   add_flag_option(*command, "--pin", options->pin,
                   "Require the agent, and space in its store, where it pins every kept release")

@@ -18,6 +18,7 @@
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "storage/scan/walk.h"
+#include "storage/update/deletion_rule.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/joined_cluster.h"
@@ -25,7 +26,7 @@
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/variables.h"
-#include "tools/p2p/releases/current_cuts.h"
+#include "tools/p2p/releases/current_id.h"
 #include "tools/p2p/releases/publish_references.h"
 #include "tools/p2p/releases/publish_run.h"
 #include "tools/p2p/releases/rollout_plan.h"
@@ -44,6 +45,7 @@ struct PublishOptions {
   SeedOptions seed;
   double timeout_seconds = 10;
   bool rollback = false, confirm = false, promote = false, start_over = false;
+  bool allows_empty = false;
   WaitOptions wait;
 };
 
@@ -95,19 +97,6 @@ std::string name_of(const SeedOptions& seed) {
   if (!path.has_filename()) path = path.parent_path();
   const std::string name = seed.name.empty() ? path.filename().string() : seed.name;
   return name.size() <= kMaxContentNameBytes ? name : "";
-}
-
-// An empty folder is usually the result of a failed build.
-Status check_path(const std::string& path, const TreeOptions& tree) {
-  std::error_code failure;
-  if (std::filesystem::is_directory(path, failure) && std::filesystem::is_empty(path, failure))
-    return usage_error(path + " is empty; refusing to publish an empty release");
-  if (tree.excludes.empty()) return {};
-  if (const auto walked = walk_paths({path}, {"", true, tree});
-      walked && walked->manifest.entries.empty())
-    return usage_error("everything in " + path +
-                       " is excluded; refusing to publish an empty release");
-  return {};
 }
 
 // PEP 552: the magic number ends in CR LF, and four bytes of flags follow. They are zero unless the
@@ -262,11 +251,13 @@ Result<int> seed_and_publish(const PublishOptions& options,
   const bool is_piped = how.paths.front() == "-";
   // Keeps start_seeding() from choosing, and logging the reason, a second time.
   how.agent.never |= !agent && !is_piped;
-  if (const Release* const current = publisher.releases().newest();
-      current != nullptr && !is_piped) {
-    P2P_ASSIGN(const bool matches,
-               matches_with_fixed_cuts(how, current->link(publisher.link()), agent));
-    if (matches) how.tree.cuts_at_files = false;
+  // The seeding has the better error for a path that cannot be walked.
+  if (const auto walked = walk_paths({how.paths.front()}, {how.name, true, how.tree});
+      walked && !is_piped) {
+    P2P_TRY(check_has_files(walked->manifest, options.allows_empty, "publish an empty release"));
+    if (const Release* const current = publisher.releases().newest())
+      P2P_SET(how.tree,
+              tree_for_current_id(how, walked->manifest, current->link(publisher.link()), agent));
   }
   const std::vector<Release>& releases = publisher.releases().releases;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
@@ -328,7 +319,6 @@ Result<int> publish(const PublishOptions& given) {
   P2P_TRY(check(options));
   if (std::string& rule = options.seed.tree_flags.private_entries; rule.empty()) rule = "refuse";
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
-  options.seed.tree.records_excludes = false;  // a release is never updated in place
   using enum ListChange::Kind;
   PublishPlan plan{.wait = options.wait, .started = net::Loop::now()};
   P2P_SET(plan.tolerance, read_tolerance(options.wait));
@@ -346,7 +336,6 @@ Result<int> publish(const PublishOptions& given) {
   if (options.rollback || options.promote)
     P2P_TRY(check_target(options, agent, publisher, plan.change));
   const bool has_path = !options.seed.paths.empty();
-  if (has_path) P2P_TRY(check_path(options.seed.paths.front(), options.seed.tree));
   NameReferences references(publisher, options.seed, agent, from_seconds(options.timeout_seconds));
   Result<int> result =
       has_path ? seed_and_publish(options, agent, publisher, references, std::move(plan))
@@ -368,6 +357,8 @@ void add_publish(CommandSpec& app, Run& run) {
                   "Signing key file, made by `p2p keygen --publisher`. Its variable, like that of "
                   "--cluster-key, may hold the key's text instead");
   add_flag_option(*command, "--note", options->note, "A one-line release note");
+  add_option(*command, "--allow-empty", options->allows_empty, "Publish a folder without files")
+      ->group(FlagGroup::kSelection);
   add_rollout_options(*command, options->rollout);
   add_option(*command, "--rollback", options->rollback,
              "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "

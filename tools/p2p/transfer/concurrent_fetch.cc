@@ -154,7 +154,7 @@ Result<AlreadyFetched> find_equal_target(Job job, const NetworkOptions& options,
   ProgressLine line;
   line.draw("comparing the existing target with the content");
   // A file that the content lacks is a difference too.
-  target.placement.deletes = target.placement.is_exact = true;
+  target.placement.deletes = target.placement.is_exact = target.placement.allows_empty = true;
   // The hashes of a link decide without a download, unless a chunk reaches beyond the selection.
   const bool may_download = job.is_blob || !job.request.part.empty();
   const auto compared = compare_result(std::move(job), options, may_download);

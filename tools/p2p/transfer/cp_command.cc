@@ -5,16 +5,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/pasted_link.h"
-#include "content/private_entries.h"
 #include "copy/host_list.h"
 #include "copy/jump_host.h"
-#include "copy/rsync_patterns.h"
 #include "copy/source_plan.h"
 #include "net/log.h"
 #include "origin/url.h"
-#include "os/private_file.h"
-#include "os/remove_tree.h"
-#include "os/temp_folder.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
@@ -26,8 +21,6 @@
 
 namespace p2p::cli {
 namespace {
-
-constexpr std::size_t kStageHashDigits = 16;
 
 struct CopyOptions : WriteOptions, CopyRunOptions {
   std::vector<std::string> sources;
@@ -43,38 +36,12 @@ struct CopyOptions : WriteOptions, CopyRunOptions {
   bool is_habit = false;  // a flag of scp or rsync that asks for the default
 };
 
-// The local copy of a URL or link. It stays after a failure, so that the same command resumes.
-struct Stage {
-  std::filesystem::path folder;
-  Fd lock;
-};
-
-Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
-  const std::string command =
-      absl::StrCat(options.source.text, "\n", options.destination, "\n", options.hosts_file);
-  const std::filesystem::path folder =
-      TemporaryFolder::place() /
-      absl::StrCat("p2p-cp-", geteuid(), "-",
-                   chunk_digest(bytes_of(command)).hex().substr(0, kStageHashDigits));
-  P2P_TRY(make_folder(folder, 0700));
-  if (struct stat found{};
-      lstat(folder.c_str(), &found) != 0 || found.st_uid != geteuid() || !S_ISDIR(found.st_mode))
-    return exists_error(folder.string() + " belongs to another user; set TMPDIR");
-  auto lock = lock_file(folder / "lock");
-  if (!lock && lock.error().code == ErrorCode::kExists)
-    return lock.error().reworded("the same copy is running in another process");
-  if (!lock) return lock.error();
+Result<CopyStage> open_stage(const CopyOptions& options) {
   FetchOptions fetching;
   fetching.source = options.source;
-  fetching.output = seed.path = folder / "data";
   fetching.part = options.part;
-  fetching.placement = {.updates = true, .deletes = true};
-  fetching.placement.allows_empty = options.placement.allows_empty;
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
-  fetching.linger_seconds = 0;
-  // The hosts take the stage for the whole prefix.
-  fetching.needs_all = true;
   // Only a closed link may need this host's agent, which has the cluster key.
   const auto link = parse_pasted_link(options.source.text);
   fetching.agent.never = true;
@@ -82,24 +49,9 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
     fetching.agent = options.agent;
     fetching.cluster_key = options.cluster_key;
   }
-  fetching.on_open = [&](const Manifest& manifest) {
-    seed.name = manifest.name;
-    seed.tree.archive = manifest.archive.has_value();
-    // Without marks, the staged files are private only by this user's umask.
-    seed.tree.private_entries =
-        has_private_marks(manifest) ? PrivateEntries::kKeep : PrivateEntries::kOpen;
-    seed.link_excludes = manifest.excludes;
-  };
-  if (const auto fetched = fetch(fetching); !fetched) {
-    if (std::error_code ignored;
-        std::distance(std::filesystem::directory_iterator(folder, ignored), {}) == 1)
-      (void)remove_tree(folder);  // it has only the lock
-    const Error& why = fetched.error();
-    if (why.code != ErrorCode::kDiskFull) return why;
-    return why.reworded(
-        why.message, ". cp downloads to this host first; set TMPDIR to a folder on a larger disk");
-  }
-  return Stage{folder, *std::move(lock)};
+  return CopyStage::open(
+      absl::StrCat(options.source.text, "\n", options.destination, "\n", options.hosts_file),
+      std::move(fetching));
 }
 
 // Sets the source's host, and the jobs for it.
@@ -129,12 +81,9 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                     .same_owner = options.same_owner,
                     .skips_unreadable = options.skips_unreadable,
                     .as_is = options.as_is};
-  P2P_SET(job.tree, read_tree_flags(options.tree_flags,
-                                    is_local_folder ? paths : std::vector<std::string>()));
+  P2P_SET(job.tree, parse_tree_flags(options.tree_flags));
   job.tree.archive = true;
-  job.tree.records_excludes = false;  // the hosts get them with their job
-  job.tree.excludes = copy::accept_rsync_spellings(job.tree.excludes);
-  job.doubts = copy::rsync_includes(job.tree.excludes);
+  job.gitignore = options.tree_flags.gitignore;
 
   using enum copy::SourcePlace;
   const copy::SourcePlace place = is_staged ? kStaged : is_local ? kLocal : kRemote;
@@ -171,7 +120,7 @@ bool has_one_remote_source(const CopyOptions& options) {
 Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_staged) {
   WriteOptions checked = options;
   checked.dry_run &= !options.overwrite;
-  P2P_TRY(check_write_options(checked));
+  P2P_ASSIGN(const Placement placement, read_write_options(checked));
   P2P_TRY(check_patterns(options.part));
   P2P_TRY(options.ssh.check(origins().words));
   P2P_ASSIGN(const net::BandwidthLimits limits, parse_limits(options.limits));
@@ -180,7 +129,7 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
       {},
       {.is_copy_itself = options.is_copy_itself,
        .part = options.part,
-       .placement = options.placement,
+       .placement = placement,
        .same_owner = options.same_owner,
        .overwrite = options.overwrite,
        .dry_run = options.dry_run,
@@ -200,7 +149,7 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
     return usage_error(
         "the destination must be HOSTS:PATH, like 'gpu[01-16]:/data', or :PATH with "
         "--hosts. A plain path needs one source on a host");
-  P2P_TRY(copy::check_remote_path(destination->path));
+  P2P_TRY(copy::check_remote_path(*destination));
   copy::HostList hosts;
   P2P_TRY(hosts.add(destination->hosts));
   if (!options.hosts_file.empty()) {
@@ -249,9 +198,10 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   if (!is_staged)
     for (const char* flag : {"--sha256", "--release", "--header", "--no-sign-request"})
       warn_of_no_effect(flag, "on a path");
+  if (!is_staged) warn_of_no_effect("--private", "on a path, whose modes are copied");
   P2P_ASSIGN(copy::Coordinator::Plan plan, plan_copy(options, is_staged));
-  std::optional<Stage> stage;
-  if (is_staged) P2P_SET(stage, stage_source(options, plan.seeds.front()));
+  std::optional<CopyStage> stage;
+  if (is_staged) P2P_SET(stage, open_stage(options));
   P2P_ASSIGN(const auto jump,
              copy::JumpHost::open(options.ssh, {plan.names[1], plan.names[0], plan.names.back()}));
   options.own_agent = options.agent.socket;
@@ -260,11 +210,9 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
     plan.logins = {copy::kHandshakesAtOnce, jump->failure().empty() ? copy::kLoginAttempts : 1};
   if (options.fanout > 0) plan.logins.fixed_width = options.fanout;
   if (jump && !jump->failure().empty()) net::log_warn(jump->failure());
-  const Status copied = run_copy(plan, options);
-  if (stage && !copied)
-    net::log_info("the download is kept for the next run in " + stage->folder.string());
-  P2P_TRY(copied);
-  if (stage) P2P_TRY(remove_tree(stage->folder));
+  const Status copied = run_copy(std::move(plan), options, stage ? &*stage : nullptr);
+  const Status closed = stage ? stage->close(copied.has_value()) : Status();
+  P2P_TRY(copied ? closed : copied);
   return kOk;
 }
 

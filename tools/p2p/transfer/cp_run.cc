@@ -21,7 +21,7 @@
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/progress_line.h"
-#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/transfer/cp_report.h"
 
 namespace p2p::cli {
 namespace {
@@ -29,7 +29,6 @@ namespace {
 constexpr Duration kCopyJsonInterval = std::chrono::milliseconds(500);
 constexpr Duration kRateWindow = std::chrono::seconds(5);
 constexpr std::size_t kBarColumns = 10, kBarNameColumns = 16;
-constexpr std::size_t kMaxNamedPaths = 3;
 // The binary is not relayed, so more uploads than this get a notice.
 constexpr std::size_t kMaxSilentUploads = 50;
 constexpr const char* kWithoutAgent = "copying without the agent and its limits: ";
@@ -43,10 +42,17 @@ copy::SourceLimits own_limits() {
 // Shows one run of a Coordinator, and connects it to the shells.
 class CopyRun {
  public:
+  // For a survey: gets each host whose copy differs, which then has no outcome yet.
+  using OnDiffering = std::function<void(const std::string& host, const copy::Done& response)>;
+
   CopyRun(const CopyRunOptions& options, const copy::Coordinator::Plan& plan,
-          const copy::Bootstrap& bootstrap, copy::ShellProcesses& processes)
+          const copy::Bootstrap& bootstrap, copy::ShellProcesses& processes, CopyReport& report,
+          OnDiffering on_differing = nullptr)
       : options_(options),
-        is_dry_run_(plan.fetch.dry_run),
+        report_(report),
+        on_differing_(std::move(on_differing)),
+        is_preview_(plan.fetch.listed &&
+                    plan.fetch.listed->step == copy::ListedSource::Step::kPreview),
         names_(plan.names),
         bootstrap_(bootstrap),
         processes_(processes),
@@ -62,7 +68,8 @@ class CopyRun {
             began_),
         shells_(names_.size()) {}
 
-  Status run() {
+  // Returns the source, once all hosts have ended.
+  Result<copy::Seeding> run() {
     for (const copy::Shortage& each : shortages_)
       net::log_warn(each.text, ", or copy to fewer hosts at a time");
 
@@ -73,28 +80,14 @@ class CopyRun {
     line_.wipe();
     for (const auto& [reason, hosts] : without_agent_)
       if (!hosts.empty()) net::log_warn(copy::host_ranges(hosts), ": ", kWithoutAgent, reason);
-    if (!options_.json)
-      for (const auto& [number, why] : failures_) net::log_error(named(number, why.message));
     if (const auto& why = coordinator_.source_failure())
       return names_[0].empty() ? *why : why->prefixed(names_[0] + ": ");
     const copy::Coordinator::Totals totals = coordinator_.totals();
-    if (totals.done + totals.failed < totals.hosts)
-      return interrupted_error("interrupted with ", totals.done, " of ",
-                               counted(totals.hosts, "host"), " done; run it again to resume");
-    if (!failures_.empty()) return failure(totals);
-
-    const std::size_t skipped = coordinator_.source()->unreadable;
-    if (skipped == 0 || !options_.json) tell_result(totals);
-    if (skipped == 0) return {};
-    return corrupt_error(Cause::kPermissionDenied, "skipped ", counted(skipped, "unreadable path"),
-                         ", and deleted nothing");
+    if (totals.done + totals.failed < totals.hosts) return report_.interruption();
+    return coordinator_.source().value_or(copy::Seeding());
   }
 
  private:
-  std::string named(std::size_t number, const std::string& text) const {
-    return names_[number].empty() ? text : names_[number] + ": " + text;
-  }
-
   void start(std::size_t number) {
     const auto stop_if_finished = [this] {
       if (coordinator_.is_finished()) loop_.stop();
@@ -141,15 +134,14 @@ class CopyRun {
   }
 
   void on_warning(std::optional<std::size_t> sender, const std::string& text) {
-    // Most hosts have the same to say.
-    if (warnings_.insert(text).second) net::log_warn(sender ? named(*sender, text) : text);
+    report_.on_warning(sender ? names_[*sender] : "", text);
   }
 
   // The first host with each reason is named at once, and the others together at the end.
   void on_left_agent(std::size_t number, const std::string& reason) {
     const auto [hosts, is_first] = without_agent_.try_emplace(reason);
     if (is_first || names_[number].empty())
-      net::log_warn(named(number, kWithoutAgent + reason));
+      on_warning(number, kWithoutAgent + reason);
     else
       hosts->second.push_back(names_[number]);
   }
@@ -164,7 +156,7 @@ class CopyRun {
       history_.emplace_back(now, totals.total - totals.bytes);
     while (!history_.empty() && now - history_.front().first > kRateWindow) history_.pop_front();
     if (!options_.json) return line_.enabled() ? line_.draw(bar_text(totals)) : void();
-    if (!coordinator_.source() || now < next_json_) return;
+    if (!coordinator_.source() || is_survey() || now < next_json_) return;
     next_json_ = now + kCopyJsonInterval;
     print_json_event({{"event", "progress"},
                       {"bytes_total", totals.total},
@@ -208,107 +200,40 @@ class CopyRun {
     return text;
   }
 
+  bool is_survey() const { return on_differing_ != nullptr; }
+
   void on_change(std::size_t number, const copy::PendingChange& change) {
-    if (!options_.json) {
-      const std::string line =
-          named(number, absl::StrFormat("%-8s %s%s", change.change, net::terminal_text(change.path),
-                                        change.detail.empty() ? "" : " (" + change.detail + ")"));
-      line_.wipe();
-      return is_dry_run_ ? print(line + "\n") : tell(line);
-    }
-    nlohmann::json json = {{"event", "change"},
-                           {"host", names_[number]},
-                           {"change", change.change},
-                           {"path", change.path}};
-    if (!change.detail.empty()) json["detail"] = change.detail;
-    print_json_event(json);
+    if (is_survey() && !change.is_listed) return;
+    line_.wipe();
+    report_.on_change(names_[number], change);
   }
 
   void on_outcome(std::size_t number, const Result<std::vector<copy::Done>>& outcome) {
-    nlohmann::json json = {{"event", "host"}, {"host", names_[number]}, {"ok", bool(outcome)}};
-    if (outcome) {
-      UpdateCounts counts;
-      std::uint64_t fetched = 0;
-      for (const copy::Done& done : *outcome) {
-        counts = counts + done.counts();
-        fetched += done.bytes_fetched;
-      }
-      const auto has_existed = [](const copy::Done& done) { return done.updated.has_value(); };
-      unchanged_ += counts == UpdateCounts() && std::ranges::all_of(*outcome, has_existed);
-      const std::filesystem::path first = outcome->front().path;
-      const std::string path = outcome->size() == 1 ? first : first.parent_path() / "";
-      json.update({{"path", path}, {"bytes_fetched", fetched}});
-      if (std::ranges::any_of(*outcome, has_existed)) json["updated"] = counts;
-      paths_.insert(net::terminal_text(path));
-      changes_ = changes_ + counts;
-    } else {
-      Error& why = failures_.emplace(number, outcome.error()).first->second;
-      // Such as srun's "queued and waiting for resources".
-      if (const std::string words = shells_[number]->last_words();
-          why.cause == Cause::kTimeout && !words.empty())
-        why.message += ": " + words;
-      // All shells stay open, so no entry of that table expires.
-      if (const auto overflow =
-              why.code == ErrorCode::kUnreachable ? find_neighbour_overflow() : std::nullopt)
-        absl::StrAppend(&why.message, "; on the host of cp, ", overflow->what, ": ",
-                        overflow->advice);
-      json.update({{"message", why.message},
-                   {"exit_code", exit_code_of(why.code)},
-                   {"cause", json_cause(exit_code_of(why.code), why.cause)}});
-    }
-    if (options_.json) print_json_event(json);
+    if (!outcome) return report_.on_failed(names_[number], with_hints(number, outcome.error()));
+
+    const copy::Done& first = outcome->front();
+    const bool is_settled = first.lacking && (is_preview_ || first.counts() == UpdateCounts());
+    if (is_survey() && !is_settled) return on_differing_(names_[number], first);
+    report_.on_done(names_[number], *outcome);
   }
 
-  // It has the hosts' code and cause, if they agree.
-  Error failure(const copy::Coordinator::Totals& totals) const {
-    Error all = failures_.begin()->second;
-    for (const auto& [number, why] : failures_) {
-      if (why.code != all.code) all.code = ErrorCode::kIo;
-      if (why.cause != all.cause) all.cause = Cause::kUnknown;
-    }
-    std::vector<std::string> failed;
-    for (const auto& [number, why] : failures_) failed.push_back(names_[number]);
-    const std::string list = copy::host_ranges(failed);
-    return all.reworded(totals.failed, " of ", counted(totals.hosts, "host"), " failed",
-                        list.empty() ? "" : ": '" + list + "'",
-                        all.code == ErrorCode::kUnreachable ? "; run it again to resume" : "");
-  }
-
-  void tell_result(const copy::Coordinator::Totals& totals) const {
-    const copy::Seeding& source = *coordinator_.source();
-    const Duration took = net::Loop::now() - began_;
-    if (options_.json)
-      return print_json({{"event", "done"},
-                         {"name", source.name},
-                         {"bytes", source.bytes},
-                         {"hosts", totals.hosts},
-                         {"unchanged", unchanged_},
-                         {"dry_run", is_dry_run_},
-                         {"seconds", to_seconds(took)}});
-    if (!net::logs(net::LogLevel::kInfo)) return;
-    (void)flush_answer();
-    const std::string where = absl::StrCat(
-        absl::StrJoin(
-            paths_.begin(),
-            std::next(paths_.begin(), std::ptrdiff_t(std::min(paths_.size(), kMaxNamedPaths))),
-            ", "),
-        paths_.size() > kMaxNamedPaths ? " and others" : "");
-    const std::string hosts = counted(totals.hosts, "host");
-    if (unchanged_ == totals.hosts) return tell(absl::StrCat(where, " is up to date on ", hosts));
-    const std::string counts = absl::StrCat(
-        changes_.added, " added, ", changes_.replaced, " replaced, ", changes_.deleted, " deleted",
-        changes_.metadata == 0 ? "" : absl::StrCat(", ", changes_.metadata, " with new metadata"));
-    if (is_dry_run_)
-      return tell(absl::StrCat("dry run, nothing was changed; ", where, " differs on ",
-                               totals.hosts - unchanged_, " of ", hosts, ": ", counts));
-    tell(absl::StrCat("copied ", net::terminal_text(source.name), " (", format_bytes(source.bytes),
-                      ") to ", where, " on ", hosts, " in ", format_duration(took),
-                      unchanged_ == 0 ? "" : absl::StrCat("; ", unchanged_, " had it already"),
-                      totals.hosts > 1 ? "; in all " : ": ", counts));
+  Error with_hints(std::size_t number, Error why) const {
+    // Such as srun's "queued and waiting for resources".
+    if (const std::string words = shells_[number]->last_words();
+        why.cause == Cause::kTimeout && !words.empty())
+      why.message += ": " + words;
+    // All shells stay open, so no entry of that table expires.
+    if (const auto overflow =
+            why.code == ErrorCode::kUnreachable ? find_neighbour_overflow() : std::nullopt)
+      absl::StrAppend(&why.message, "; on the host of cp, ", overflow->what, ": ",
+                      overflow->advice);
+    return why;
   }
 
   const CopyRunOptions& options_;
-  const bool is_dry_run_;
+  CopyReport& report_;
+  const OnDiffering on_differing_;
+  const bool is_preview_;
   const std::vector<std::string> names_;  // that of the source is empty if it is this host
   const std::vector<copy::Shortage> shortages_ =
       copy::find_shortages(names_.size() - 1, options_.has_proxy, own_limits());
@@ -320,22 +245,41 @@ class CopyRun {
   copy::Coordinator coordinator_;
   std::vector<std::unique_ptr<copy::RemoteShell>> shells_;
   net::Timer timer_{loop_, [this] { tick(); }};
-  std::map<std::size_t, Error> failures_;
-  std::set<std::string> warnings_, paths_;
   std::map<std::string, std::vector<std::string>> without_agent_;  // hosts, by their reason
-  std::size_t unchanged_ = 0, uploads_ = 0;
-  UpdateCounts changes_;                                // of all hosts together
+  std::size_t uploads_ = 0;
   std::deque<std::pair<Time, std::uint64_t>> history_;  // of the bytes that the hosts lack
   Time next_json_;
 };
 
 }  // namespace
 
-Status run_copy(const copy::Coordinator::Plan& plan, const CopyRunOptions& options) {
+Status run_copy(copy::Coordinator::Plan plan, const CopyRunOptions& options, CopyStage* stage) {
   P2P_ASSIGN(copy::Bootstrap bootstrap, copy::Bootstrap::make(plan.timeout));
   if (!options.own_agent.empty()) bootstrap.local_command.push_back("--agent=" + options.own_agent);
   P2P_ASSIGN(const auto processes, copy::ShellProcesses::make());
-  return CopyRun(options, plan, bootstrap, *processes).run();
+  CopyReport report(plan.names.size() - 1, plan.fetch.dry_run, options.json);
+
+  const auto run_staged = [&]() -> Result<copy::Seeding> {
+    P2P_ASSIGN(const auto survey, stage->plan_survey(plan));
+    if (survey) {
+      plan.names.resize(1);
+      const auto on_differing = [&](const std::string& host, const copy::Done& response) {
+        plan.names.push_back(host);
+        stage->add_host(response);
+      };
+      auto surveyed = CopyRun(options, *survey, bootstrap, *processes, report, on_differing).run();
+      if (!surveyed || plan.names.size() == 1) return surveyed;
+    }
+    P2P_TRY(stage->download(plan));
+    return CopyRun(options, plan, bootstrap, *processes, report).run();
+  };
+  auto source =
+      stage != nullptr ? run_staged() : CopyRun(options, plan, bootstrap, *processes, report).run();
+
+  report.print_failures();
+  P2P_TRY(source);
+  if (stage != nullptr) source->bytes = stage->listed_bytes().value_or(source->bytes);
+  return report.finish(*source);
 }
 
 }  // namespace p2p::cli

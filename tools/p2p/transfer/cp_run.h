@@ -3,6 +3,7 @@
 
 #include "copy/coordinator.h"
 #include "copy/ssh_command.h"
+#include "tools/p2p/transfer/cp_stage.h"
 
 namespace p2p::cli {
 
@@ -13,7 +14,8 @@ struct CopyRunOptions {
   bool has_proxy = false;  // a jump host or a ProxyCommand
 };
 
-// Blocks until all hosts have ended, or until Ctrl-C.
-Status run_copy(const copy::Coordinator::Plan& plan, const CopyRunOptions& options);
+// Blocks until all hosts have ended, or until Ctrl-C. `stage` is null unless the source is a link
+// or a URL.
+Status run_copy(copy::Coordinator::Plan plan, const CopyRunOptions& options, CopyStage* stage);
 
 }  // namespace p2p::cli

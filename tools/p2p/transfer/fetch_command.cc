@@ -15,6 +15,7 @@
 #include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "content/private_entries.h"
 #include "engine/attempts/driver.h"
 #include "engine/stream.h"
 #include "engine/url/sync/checksum_comparison.h"
@@ -25,18 +26,19 @@
 #include "origin/url.h"
 #include "storage/download/place.h"
 #include "storage/records/hash_record.h"
-#include "storage/records/seed_state.h"
 #include "storage/records/url_copy.h"
 #include "storage/update/plan_text.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/kept_manifests.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/concurrent_fetch.h"
 #include "tools/p2p/transfer/fetch_progress.h"
 #include "tools/p2p/transfer/private_archive.h"
+#include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
 namespace {
@@ -90,18 +92,6 @@ void warn_of_unrestored(const Manifest& manifest, Restore restore) {
     net::log_warn(manifest.name,
                   " has owners, setuid bits, capabilities or ACLs that are not "
                   "restored; pass --same-owner as root if you trust its publisher");
-}
-
-// An update keeps its manifest, so that running it again needs no peer.
-std::shared_ptr<const Bytes> kept_manifest(const ContentId& content) {
-  const auto cache = open_hash_cache();
-  auto encoded = cache ? cache->load_manifest(content) : std::nullopt;
-  return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
-}
-
-void keep_manifest(const engine::Handle& handle) {
-  if (const auto cache = open_hash_cache())
-    (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
 }
 
 // The engine may have fetched a content of the changed objects only.
@@ -167,8 +157,12 @@ class FetchRun {
       warn_of_unrestored(*handle_->manifest(), target->placement.restore);
       if (target->placement.updates) client::warn_of_new_subfolder(*target, *handle_->manifest());
       const engine::LinkSource* const link = job_.request.link();
-      if (target->placement.updates && link != nullptr && !link->known_manifest)
-        keep_manifest(*handle_);
+      const Manifest& manifest = *handle_->manifest();
+      const bool is_needed_later =
+          target->placement.updates || has_private_marks(manifest) || !manifest.excludes.empty();
+      if (is_needed_later && !job_.is_blob && (link == nullptr || !link->known_manifest))
+        keep_manifest(handle_->content(), manifest);
+      if (manifest.archive) warn_of_no_effect("--private", "on an archive, which has its modes");
     }
     if (!job_.request.reads) {
       if (options_.placement.updates) return;
@@ -210,6 +204,8 @@ class FetchRun {
     courtesy_ = done.courtesy;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     if (turn_ != nullptr) turn_->hand_over(done.path);
+    if (job_.request.target && handle_->manifest() && !handle_->manifest()->excludes.empty())
+      keep_copy(done.path, content_);
     if (report_ == Report::kNothing) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -331,11 +327,21 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   return {};
 }
 
+void skip_objects(engine::UrlSource& url,
+                  const decltype(FetchOptions::unwanted_objects)& unwanted) {
+  url.compare = [unwanted, compare = url.compare](const ObjectList& objects,
+                                                  const std::stop_token& stop) -> Result<Bitfield> {
+    P2P_ASSIGN(Bitfield skipped, unwanted(objects));
+    P2P_ASSIGN(const Bitfield held, compare(objects, stop));
+    return skipped |= held;
+  };
+}
+
 Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
                       Report report = Report::kResult) {
   track_objects(job.request);
   const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
-  if (copy && options.needs_all) copy->require_all();
+  if (copy && options.unwanted_objects) skip_objects(*job.request.url(), options.unwanted_objects);
   if (options.dry_run) {
     P2P_TRY(preview_update(job, options, options.json));
     return kOk;
@@ -389,8 +395,7 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
   engine::Request request{.reads = options.output == "-"};
   if (request.reads && options.json)
     return usage_error("--json and -o - would both write to stdout");
-  P2P_TRY(check_write_options(options, !stays_in_store && !request.reads));
-  Placement placement = options.placement;
+  P2P_ASSIGN(Placement placement, read_write_options(options, !stays_in_store && !request.reads));
   placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
   if (!stays_in_store && !request.reads)
     request.target = {std::nullopt, options.overwrite && !placement.updates, options.copy,
@@ -408,8 +413,13 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
 
 }  // namespace
 
-Status check_write_options(const WriteOptions& options, bool has_target) {
-  const Placement& placement = options.placement;
+Result<Placement> read_write_options(const WriteOptions& options, bool has_target) {
+  Placement placement = options.placement;
+  const bool overwrites = options.overwrite && !placement.updates;
+  placement.deletes |= placement.deletes_before || (placement.deletes_excluded && !overwrites);
+  placement.private_entries = parse_private_flag(options.private_entries);
+  if (overwrites && !placement.private_entries) placement.private_entries = PrivateEntries::kKeep;
+
   for (const auto& [is_given, flag] :
        {std::pair(placement.updates, "--update"), std::pair(placement.allocates, "--allocate"),
         std::pair(options.same_owner, "--same-owner")})
@@ -417,23 +427,23 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
       return usage_error(
           flag, " needs a target path, and cannot be combined with -o -, --store-only or --detach");
   for (const auto& [is_given, flag] :
-       {std::pair(placement.deletes, "--delete"), std::pair(options.dry_run, "--dry-run"),
+       {std::pair(placement.deletes_before, "--delete-before"),
+        std::pair(placement.deletes, "--delete"), std::pair(options.dry_run, "--dry-run"),
         std::pair(placement.rehashes, "--rehash")})
     if (is_given && !placement.updates) return usage_error(flag, " needs --update");
   if (placement.max_deletes != UINT64_MAX && !placement.deletes)
     return usage_error("--max-delete needs --delete");
-  if (placement.allows_empty && !placement.deletes)
-    return usage_error("--allow-empty needs --delete");
+  if (placement.allows_empty && !placement.deletes && !overwrites)
+    return usage_error("--allow-empty needs --delete or --overwrite");
   if (placement.updates && options.overwrite && origin_of("--overwrite") == "--overwrite")
     return usage_error(
         "--update and --overwrite cannot be combined: --update replaces changed files, "
         "--overwrite the whole target");
-  return {};
+  return placement;
 }
 
 Result<int> fetch(const FetchOptions& given) {
   FetchOptions options = given;
-  options.placement.deletes |= options.placement.deletes_excluded;
   P2P_ASSIGN(const engine::Request request, fetch_request(options));
   const bool is_whole_download = !request.reads && !request.older && request.part.empty();
   const bool is_plain =
@@ -453,7 +463,7 @@ Result<int> fetch(const FetchOptions& given) {
     }
   }
   if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
-    link->known_manifest = kept_manifest(link->content);
+    link->known_manifest = kept_encoded_manifest(link->content);
   use_joined_cluster(options, job.request);
   if (options.placement.rehashes && needs_origin(job, options)) {
     if (job.request.pin && !options.dry_run) P2P_SET(options.pinned_as, pin_in_store(options, job));
@@ -490,12 +500,19 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
              "With --update: delete files that are not in the content")
       ->group(FlagGroup::kUpdate)
       ->frequent();
+  add_option(command, "--delete-before", options.placement.deletes_before,
+             "Like --delete, but before the download, for a disk that cannot hold both versions. "
+             "If that frees too little, outdated files are deleted first too")
+      ->group(FlagGroup::kUpdate);
+  add_option(command, "--delete-excluded", options.placement.deletes_excluded,
+             "Like --delete, and also delete the files that match the source's excludes")
+      ->group(FlagGroup::kUpdate);
   add_option(command, "--max-delete N", options.placement.max_deletes,
              "With --delete: fail, and change nothing, if more files and folders would be deleted")
       ->range(0, UINT32_MAX)
       ->group(FlagGroup::kUpdate);
   add_option(command, "--allow-empty", options.placement.allows_empty,
-             "With --delete: empty the copy if a prefix has only folder markers left")
+             "With --delete or --overwrite: empty the copy if the source has no files")
       ->group(FlagGroup::kUpdate);
   add_option(command, "--dry-run", options.dry_run, "With --update: only list what would change")
       ->group(FlagGroup::kUpdate)
@@ -506,6 +523,11 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
   add_option(command, "--same-owner", options.same_owner,
              "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
              "seeded with --archive. Needs root, and a publisher that you trust")
+      ->group(FlagGroup::kWriting);
+  add_own_option(command, "--private MODE", &options.private_entries,
+                 "For files that are private at the source: `keep` closes existing ones too, and "
+                 "`open` gives new ones the usual modes")
+      ->one_of({"keep", "open"})
       ->group(FlagGroup::kWriting);
   add_option(command, "--allocate", options.placement.allocates,
              "Allocate disk space for zeros instead of writing sparse files")
@@ -557,9 +579,6 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kAgent);
   add_copy_option(*command, options->copy, true);
   add_write_options(*command, *options)->envname("P2P_OVERWRITE");
-  add_option(*command, "--delete-excluded", options->placement.deletes_excluded,
-             "Like --delete, and also delete the files that match the excludes of `p2p seed`")
-      ->group(FlagGroup::kUpdate);
   command->footer(
       "Example:\n"
       "  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 5m\n"

@@ -9,10 +9,12 @@ namespace p2p::cli {
 struct WriteOptions {
   Placement placement;
   bool overwrite = false, same_owner = false, dry_run = false;
+  std::string private_entries = {};
 };
 // All of these flags; --overwrite is returned.
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options);
-Status check_write_options(const WriteOptions& options, bool has_target = true);
+// Checks them, and returns the placement with what they imply.
+Result<Placement> read_write_options(const WriteOptions& options, bool has_target = true);
 
 struct FetchOptions : NetworkOptions, WriteOptions {
   SourceOptions source;
@@ -25,7 +27,8 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
-  bool needs_all = false;  // see UrlCopy::require_all()
+  // Returns the objects of a URL that are not to be downloaded. Runs on a worker thread.
+  std::function<Result<Bitfield>(const ObjectList&)> unwanted_objects = nullptr;
   std::optional<ContentId> pinned_as =
       std::nullopt;  // the id to report, if another job has pinned it
   std::function<void(const Manifest&)> on_open = nullptr;

@@ -27,6 +27,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/kept_manifests.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/subject.h"
@@ -115,7 +116,8 @@ void add_listing_json(const Manifest& manifest, const Part& part, nlohmann::json
     nlohmann::json file = {
         {"kind", kind_text(entry.kind)}, {"path", entry.path}, {"bytes", entry.size_bytes}};
     if (manifest.archive) file.update(metadata_json(manifest.archive->entries[i]));
-    if (entry.is_private) file["private"] = true;
+    if (entry.is_private()) file["private"] = true;
+    if (entry.audience == Audience::kGroup) file["for_group"] = true;
     if (const std::string* first = hard_link_of(manifest, i)) file["hard_link_to"] = *first;
     json["files"].push_back(std::move(file));
   });
@@ -130,7 +132,8 @@ void print_entry(const Entry& entry, const Metadata* metadata, const std::string
         absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(metadata->mtime_seconds),
                          absl::UTCTimeZone()));
   absl::StrAppend(&line, entry.path, entry.target.empty() ? "" : " -> ", entry.target);
-  if (entry.is_private) line += " (private)";
+  if (entry.is_private())
+    line += entry.audience == Audience::kGroup ? " (private, group)" : " (private)";
   if (hard_link != nullptr) absl::StrAppend(&line, " (hard link to ", *hard_link, ")");
   if (metadata != nullptr && !metadata->xattrs.empty())
     absl::StrAppend(&line, " [", absl::StrJoin(transformed(metadata->xattrs, &Xattr::name), ", "),
@@ -150,8 +153,10 @@ void print_listing(const Manifest& manifest, const Part& part) {
 
 std::vector<std::string> private_folders_of(const Manifest& manifest) {
   const std::vector<std::string_view> folders = parent_folders(manifest);
-  return transformed(manifest.private_folders,
-                     [&](std::uint32_t i) { return i == 0 ? "." : std::string(folders[i]); });
+  std::vector<std::string> paths;
+  for (const auto& [i, mark] : manifest.private_folders)
+    paths.emplace_back(i == 0 ? "." : folders[i]);
+  return paths;
 }
 
 Status print_manifest(const Manifest& manifest, const ContentId& content,
@@ -185,12 +190,9 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
         format_bytes(layout.chunk_bytes), manifest.cuts ? ", cut at file borders\n" : "\n");
   if (manifest.archive)
     print("archive    with modes, owners, times, hard links and extended attributes\n");
-  if (has_private_marks(manifest))
-    print("private    ",
-          counted(manifest.private_folders.size() + static_cast<std::size_t>(std::ranges::count_if(
-                                                        manifest.entries, &Entry::is_private)),
-                  "file or folder", "files or folders"),
-          "\n");
+  std::size_t marks = 0;
+  for_each_mark(manifest, [&](Audience) { ++marks; });
+  if (marks > 0) print("private    ", counted(marks, "file or folder", "files or folders"), "\n");
   if (!manifest.excludes.empty())
     print("excludes   ", net::terminal_text(absl::StrJoin(manifest.excludes, " ")), "\n");
   if (!options.part.empty())
@@ -211,13 +213,31 @@ std::optional<SwarmId> swarm_of(const Link& link, NetworkOptions options) {
   return psk ? std::optional(swarm_id_of(link.content, *psk)) : std::nullopt;
 }
 
+// The scan of a copy that `fetch` has made of a content with excludes, if it still has that id.
+std::optional<Scan> scan_as_copy(const std::string& path, ScanOptions how) {
+  how.expected = how.tree.excludes.empty() ? content_of_copy(path) : std::nullopt;
+  const auto content = how.expected ? kept_manifest(*how.expected) : nullptr;
+  if (!content) return std::nullopt;
+
+  how.tree.excludes = content->excludes;
+  how.on_refused = nullptr;
+  auto scanned = scan_path(path, how);
+  if (!scanned || content_id_of(encode_manifest(*scanned->manifest)) != how.expected)
+    return std::nullopt;
+  scanned->notes = {path +
+                    " is a copy, and is shown with the excludes of its source; `seed` applies "
+                    "those only with --link"};
+  return *std::move(scanned);
+}
+
 Result<int> inspect_path(const InspectOptions& options) {
   for (const char* flag : {"--cluster-key", "--stall-timeout"})
     warn_of_no_effect(flag, "on a path");
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, options.chunk_size));
   P2P_ASSIGN(how.tree, read_tree_flags(options.tree_flags, {options.subject}));
-  P2P_ASSIGN(const Scan scanned, scan_path(options.subject, how));
+  std::optional<Scan> copy = scan_as_copy(options.subject, how);
+  P2P_ASSIGN(const Scan scanned, copy ? *std::move(copy) : scan_path(options.subject, how));
   line.wipe();
   for (const std::string& note : scanned.notes) net::log_warn(note);
   P2P_TRY(print_manifest(*scanned.manifest, content_id_of(encode_manifest(*scanned.manifest)),

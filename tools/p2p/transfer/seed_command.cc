@@ -26,6 +26,7 @@
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/kept_manifests.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/variables.h"
@@ -62,15 +63,19 @@ Result<Scan> scan(const SeedOptions& options, const std::optional<ContentId>& ex
 }
 
 // The content of a link that this host has already: the manifest comes from the path where that
-// gives the same id, else from the link's peers; then every chunk is checked.
+// gives the same id, else from an earlier fetch or the link's peers; then every chunk is checked.
 Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   if (auto scanned = scan(options, link.content);
       scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
     return scanned;
   if (options.paths.size() > 1)
     return usage_error("these paths do not match the link; give the one file or folder that does");
-  P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
-  Scan source{.manifest = found.manifest};
+  Scan source{.manifest = kept_manifest(link.content)};
+  if (!source.manifest) {
+    const auto found = fetch_manifest({{link}}, options);
+    if (!found) return with_tree_advice(found.error(), options.paths.front());
+    source.manifest = found->manifest;
+  }
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
   P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job,
@@ -395,11 +400,12 @@ Result<int> run_seed(const SeedFlags& given) {
 
 Status prepare_seed(SeedOptions& options) {
   const TreeFlags& flags = options.tree_flags;
-  const bool needs_path =
-      !flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive;
+  const bool needs_path = !flags.exclude.empty() || !flags.exclude_from.empty() ||
+                          flags.gitignore || flags.dereference || flags.archive;
   if (needs_path && options.paths == std::vector<std::string>{"-"})
     return usage_error(
-        "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
+        "--exclude, --exclude-from, --gitignore, --dereference and --archive need a path: stdin "
+        "has no "
         "file names or metadata");
   for (const std::string& older : options.older) {
     P2P_ASSIGN(const bool exists, path_exists(older));
@@ -425,6 +431,11 @@ Result<Seeding> start_seeding(SeedOptions options) {
   }
   P2P_ASSIGN(options.link, read_link_text(options.link));  // stdin can be read only once
   if (options.link.empty()) options.link = link_of_environment(options);
+  if (const auto link = read_link(options.link); link && options.tree.excludes.empty())
+    if (const auto kept = kept_manifest(link->content)) {
+      options.tree.excludes = kept->excludes;
+      options.tree.records_excludes = !kept->excludes.empty();
+    }
 
   P2P_ASSIGN(const auto agent, agent_for_seed(options));
   if (!agent) return seed_in_own_process(options);
@@ -552,7 +563,7 @@ void add_seed(CommandSpec& app, Run& run) {
       "Example:\n"
       "  p2p seed big.iso\n"
       "  p2p seed *.iso --name images\n"
-      "  p2p seed app --archive --exclude .git --exclude-from app/.gitignore\n"
+      "  p2p seed app --archive --gitignore\n"
       "  p2p seed ./release --tracker tracker.example:7000 --advertise 10.0.0.5");
 }
 

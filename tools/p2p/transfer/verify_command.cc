@@ -14,6 +14,7 @@
 #include "content/pasted_link.h"
 #include "content/private_entries.h"
 #include "crypto/digest.h"
+#include "net/log.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
 #include "storage/download/part_record.h"
@@ -25,6 +26,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/kept_manifests.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/store/image_references.h"
@@ -44,27 +46,52 @@ struct VerifyOptions : SubjectOptions {
 
 constexpr std::size_t kShownDifferences = 20;
 
+TreeOptions with_excludes_of(const Manifest& content, TreeOptions tree) {
+  if (tree.excludes != content.excludes)
+    tree.excludes.insert(tree.excludes.begin(), content.excludes.begin(), content.excludes.end());
+  return tree;
+}
+
+// It is no difference, since an update leaves the permissions of an existing path as they are.
+void warn_of_wider_audience(const Manifest& content, const std::filesystem::path& top) {
+  std::map<std::filesystem::path, Audience> folders;
+  for (const auto& [name, mark] : marks_below_top(content)) {
+    const std::filesystem::path path = name.empty() ? top : top / name;
+    const auto [folder, is_new] = folders.try_emplace(path.parent_path() / ".");
+    if (is_new) folder->second = audience_within(folder->first).value_or(Audience::kEverybody);
+
+    struct stat status {};
+    if (stat(path.c_str(), &status) != 0) continue;
+    const FolderAccess above{{.target = folder->second}};
+    if (decide_access(mark, audience_of(status), above, std::nullopt)
+            .audiences.is_wider_at_target())
+      return net::log_warn(path.string(),
+                           ": private at the source, but more users can read it here; `p2p fetch "
+                           "--update --private keep` closes such paths");
+  }
+}
+
 // Lists the path, with metadata if `expected` has it, and compares.
 Result<std::vector<std::string>> differences_at(const VerifyOptions& options, TreeOptions tree,
                                                 const Manifest& expected, const Part& part) {
+  tree = with_excludes_of(expected, std::move(tree));
   tree.archive = expected.archive.has_value();
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
   P2P_ASSIGN(Listing found, list_path(options.path(), tree, &expected));
+  warn_of_wider_audience(expected, options.path());
+
   // The top of a release is never private.
   const bool has_closed_top = expected.archive && !expected.archive->folders.empty() &&
                               (plain_mode(expected.archive->folders[0]) & S_IXOTH) == 0;
-  if ((has_private_top(expected) || has_closed_top) &&
+  if (has_closed_top && !found.manifest->archive->folders.empty() &&
       release_at(real_path(options.path()).value_or(""))) {
     auto closed = std::make_shared<Manifest>(*found.manifest);
-    if (!closed->archive)
-      set_private_top(*closed, true);
-    else if (!closed->archive->folders.empty())
-      closed->archive->folders[0].mode &= expected.archive->folders[0].mode | ~0055U;
+    closed->archive->folders[0].mode &= expected.archive->folders[0].mode | ~0055U;
     found.manifest = std::move(closed);
   }
   return list_differences(expected, part, *found.manifest,
                           options.same_owner ? Restore::kAll : Restore::kUnprivileged,
-                          FileSystem::at(options.path()));
+                          options.path());
 }
 
 using ChunkRanges = std::vector<std::pair<ChunkIndex, ChunkIndex>>;  // first and last
@@ -164,34 +191,49 @@ Result<int> verify_part(const Subject& subject, const PartRecord& record, const 
                       part_text(part.entries, part.chosen.size(), part.bytes));
 }
 
-// A scan with the wrong cuts costs a pass, so a large folder is worth a short wait for the
-// manifest.
-bool is_known_to_have_fixed_cuts(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+// A scan with the wrong cuts or excludes costs a pass, so a large folder is worth a short wait for
+// the manifest. Returns null if it is not at hand.
+std::shared_ptr<const Manifest> manifest_at_hand(Subject subject, const TreeOptions& tree,
+                                                 const VerifyOptions& options) {
   constexpr std::uint64_t kLargeBytes = std::uint64_t{1} << 30;
+  if (auto kept = kept_manifest(subject.link.content)) return kept;
   const auto listing = list_path(options.path(), tree);
-  if (!listing || listing->manifest->root == Manifest::Root::kFile) return false;
-  if (listing->manifest->layout().total_bytes < kLargeBytes) return false;
+  if (!listing || listing->manifest->root == Manifest::Root::kFile) return nullptr;
+  if (listing->manifest->layout().total_bytes < kLargeBytes) return nullptr;
 
-  job.request.timeout = std::chrono::seconds(1);
-  const auto fetched = fetch_manifest(std::move(job), options);
-  return fetched && !fetched->manifest->cuts;
+  subject.job.request.timeout = std::chrono::seconds(1);
+  const auto fetched = fetch_manifest(std::move(subject.job), options);
+  return fetched ? fetched->manifest : nullptr;
 }
 
 Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
                          const VerifyOptions& options) {
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
+  const auto scan_like = [&](const Manifest& content) {
+    how.tree = with_excludes_of(content, tree);
+    how.tree.cuts_at_files = content.cuts.has_value();
+    how.chunk_bytes = content.chunk_bytes;
+    how.expected = std::nullopt;
+    return scan_path(options.path(), how);
+  };
   how.tree = tree;
-  how.tree.cuts_at_files = !is_known_to_have_fixed_cuts(subject.job, tree, options);
   how.expected = subject.link.content;
-  const Result<Scan> scanned =
-      scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
+  std::shared_ptr<const Manifest> expected = manifest_at_hand(subject, tree, options);
+  Result<Scan> scanned =
+      expected ? scan_like(*expected)
+               : scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
   line.wipe();
+
   // A path with the link's id needs no peer.
-  std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
-  if (!expected || content_id_of(encode_manifest(*expected)) != subject.link.content) {
-    P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
-    expected = fetched.manifest;
+  if (!expected && scanned && content_id_of(encode_manifest(*scanned->manifest)) == how.expected)
+    expected = scanned->manifest;
+  if (!expected) {
+    const auto fetched = fetch_manifest(subject.job, options);
+    if (!fetched) return with_tree_advice(fetched.error(), options.path());
+    expected = fetched->manifest;
+    // It may have failed for an excluded file.
+    if (!scanned && !expected->excludes.empty()) scanned = scan_like(*expected);
   }
   if (!scanned) return scanned.error();
   const Manifest& found = *scanned->manifest;
@@ -231,8 +273,9 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
   P2P_ASSIGN(const std::filesystem::path path, real_path(options.path()));
   job.request.demand = engine::Demand::kNow;
   job.request.part.except = tree.excludes;
-  job.request.target = {.output = path,
-                        .placement = {.updates = true, .deletes = true, .rehashes = true}};
+  job.request.target = {
+      .output = path,
+      .placement = {.updates = true, .deletes = true, .rehashes = true, .allows_empty = true}};
   if (needs_origin(job, options)) use_only_origin(job, options);
   track_objects(job.request);
   P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options)));

@@ -16,6 +16,7 @@
 #include "engine/url/sync/url_lookup.h"
 #include "net/log.h"
 #include "storage/records/url_copy.h"
+#include "storage/update/deletion_rule.h"
 
 namespace p2p::engine {
 namespace {
