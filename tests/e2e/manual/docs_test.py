@@ -22,7 +22,7 @@ FLAG_GROUPS = {
     "client": ["--agent", "--no-agent", "--cluster-key"],
     "network": ["--tracker", "--gossip", "--join", "--listen", "--zone", "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit",
                 "--threads"],
-    "source": ["--exclude", "--exclude-from", "--dereference"],
+    "source": ["--exclude", "--exclude-from", "--gitignore", "--dereference"],
     "URL": ["--sha256", "--header", "--no-sign-request", "--trust-peers", "--origin-connections"],
 }
 

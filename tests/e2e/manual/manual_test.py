@@ -7,7 +7,7 @@ import unittest
 
 from tests.e2e.support.transcripts import BLOCK, PAGES, PROMPT, Scenario, masked, scenario_of, steps_of
 from tests.kit.checkout import ROOT
-from tests.kit.harness import FAILED, MALFORMED, UNREACHABLE
+from tests.kit.harness import EXISTS, FAILED, MALFORMED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.saved_images import docker_files, tar
 from tests.kit.waiting import wait_until
@@ -174,6 +174,29 @@ class Files(Examples):
         shutil.rmtree(source / ".git")
         self.step()
         self.fetch_step(source, "there", "/srv/app")
+
+        site, copy = self.path("here", "site"), self.path("there", "/srv/site")
+        for folder, files in ((site, {".gitignore": ".env\n", ".env": "test", "index.html": "new", "db.conf": "none", "uploads/a": "test"}),
+                              (copy, {".env": "live", "old.html": "old", "db.conf": "none", "uploads/b": "live"})):
+            (folder / "uploads").mkdir(parents=True)
+            for name, text in files.items():
+                (folder / name).write_text(text)
+        self.values["LINK"] = link_in(self.daemon_step("seeding"))
+        self.step()
+        self.step()
+        self.assertEqual([(copy / name).read_text() for name in (".env", "uploads/b")], ["live", "live"])
+
+        self.path("here", "build").mkdir()
+        self.step(USAGE)
+
+        self.last_daemon.stop()
+        (site / "db.conf").write_text("password")
+        (site / "db.conf").chmod(0o600)
+        self.values["LINK"] = link_in(self.daemon_step("seeding"))
+        self.step(EXISTS)
+        self.assertEqual((copy / "db.conf").read_text(), "none")
+        self.step()
+        self.assertEqual(((copy / "db.conf").read_text(), (copy / "db.conf").stat().st_mode & 0o777), ("password", 0o600))
 
     def test_deploy(self):
         for version, name in (("1.4", "LINK"), ("1.5", "NEXT-LINK")):
