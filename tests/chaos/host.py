@@ -8,6 +8,7 @@ import subprocess
 import time
 
 from tests.chaos.losses import Losses
+from tests.chaos.permissions import Permissions, plain_update_target
 from tests.chaos.processes import Daemon
 from tests.chaos.verdict import DAEMONS, DEADLINE, EXIT_CODE, LIVENESS, SILENT, check, eventually
 from tests.kit.harness import CORRUPT, DISK_FULL, FAILED, LIMIT, OK, REFUSED, UNREACHABLE
@@ -78,11 +79,15 @@ class Host:
         return self.world.processes.start([*self.launcher, self.binary["path"], *arguments], dict(self.env))
 
     def run(self, *arguments, seconds=DEADLINE):
-        losses = Losses(self, arguments)
+        judges = [Losses(self, arguments)]
+        if self.version == "tested" and (target := plain_update_target(self.world.model, arguments)):
+            judges.append(Permissions(target))
+
         process = self.start(*arguments).finish(seconds)
         self.check_exit(process)
         check(seconds < DEADLINE or not process.killed, LIVENESS, "a command hangs", process)
-        losses.check(process)
+        for judge in judges:
+            judge.check(process)
         return process
 
     def succeed(self, *arguments):

@@ -56,7 +56,7 @@ class Losses:
         if "--overwrite" in self.words:
             return process.code not in REFUSALS
         is_excluded = any(path.is_relative_to(target / pattern) for pattern in self._values("--except"))
-        return "--delete" in self.words and not is_excluded and self._values("--max-delete") != ["0"]
+        return bool(self.words & {"--delete", "--delete-before"}) and not is_excluded and self._values("--max-delete") != ["0"]
 
     @staticmethod
     def _check_none_ended(before, read, rule, process):

@@ -21,6 +21,7 @@ class Model:
         self.user_files = {}  # path -> the tree that must be there
         self.linked = set()  # paths for which the user asked for hard links, or was warned of them
         self.copies = collections.defaultdict(set)  # a value of --copy -> each (host, target) that has ever had it
+        self.archives = set()  # links whose updates set modes
         self.mtimes = {}  # (item, file) -> the time that mounts show
 
         self.links = {}  # item -> its newest link

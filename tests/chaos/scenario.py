@@ -2,6 +2,7 @@
 
 import faulthandler
 import json
+import os
 import resource
 import sys
 import time
@@ -77,4 +78,5 @@ class Scenario:
 
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    os.umask(0o022)
     json.dump(Scenario(json.load(sys.stdin)).run(), sys.stdout)

@@ -46,6 +46,7 @@ class World:
         return Daemon(host, arguments, '"info"')
 
     def start(self):
+        self.folder.chmod(0o755)  # otherwise every target would be private
         for item, tree in CONTENTS.items():
             self.add_source(item, tree)
         if self.setup["trust"] == "key":

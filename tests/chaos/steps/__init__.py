@@ -3,8 +3,8 @@
 from tests.chaos.data import ITEMS
 from tests.chaos.steps import (access, addresses, bucket_mounts, busy, changes, copies, crowds, deployments, disk, doubts, fetch,  # noqa: F401
                                fleet, hostile, idle_lists, imports, messages, mounts, names, objects, older_versions, only_copies, outages,
-                               outcomes, owners, prefixes, privacy, refusals, registries, replicas, rollouts, scrub, second_runs, store,
-                               system_disks, targets, updates, volumes, web, workers)
+                               outcomes, owners, prefixes, privacy, refusals, registries, replicas, rollouts, rules, scrub, second_runs,
+                               store, system_disks, targets, updates, volumes, web, workers)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 

@@ -40,6 +40,7 @@ class Copy:
     def command(self, tree, cuts, *source_flags, modes=None):
         """Yields the arguments that copy `tree`. `cp` chooses its own cuts."""
         remove(self.source)
+        self.source.mkdir()
         write_tree(self.source, tree)
         for name, mode in (modes or {}).items():
             (self.source / name).chmod(mode)

@@ -53,6 +53,8 @@ def copy_private_entries(world, host, route, way, top, ending):
 
     with copy.command(TREE, "files", *SLOW, modes=MODES) as arguments:
         arguments += WAYS[way]
+        if way == "update" and route != "cp" and host.version == "tested":  # the last release closes existing paths unasked
+            arguments += ["--private", "keep"]
         if ending == "SIGKILL":
             process = host.start(*arguments)
             eventually(lambda: check_closed() or process.code is not None or any(copy.target.parent.rglob("*.p2p-partial")))

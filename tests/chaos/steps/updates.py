@@ -67,7 +67,8 @@ def update_from_archive(world, host, via, mode, version, delete, kill):
     seeder = host.start("seed", "--archive", source, "--no-agent", "--listen", "127.0.0.1:0")
     try:
         require(eventually(lambda: seeder.out.endswith(b"\n")))
-        arguments = ["fetch", seeder.out.decode().strip(), *host.via(via), *["--linger", "0"] * (via == "alone")]
+        world.model.archives.add(link := seeder.out.decode().strip())
+        arguments = ["fetch", link, *host.via(via), *["--linger", "0"] * (via == "alone")]
         process = update(host, arguments, lambda: [{**tree, "twin": tree["main.bin"]}], world.model.can_receive(host, via), delete, kill)
     finally:
         seeder.finish(0)
@@ -118,8 +119,8 @@ def change_prefix(world, item, file, size):
     world.origin.replace(item, tree)
 
 
-@step(3, host=HOSTS, how=("edit", "delete", "add"))
-def change_synced_copy(world, host, how):
+@step(3, host=HOSTS, how=("edit", "delete", "add"), mode=("same", "600", "664", "6755"))
+def change_synced_copy(world, host, how, mode):
     file = host.disk / "synced/main.bin"
     require(file.exists() and not host.full)
     if how == "edit":
@@ -130,3 +131,5 @@ def change_synced_copy(world, host, how):
         remove(file)
     else:
         write_tree(file.parent, {"stray/file": b"surplus"})
+    if mode != "same" and file.exists():
+        file.chmod(int(mode, 8))
