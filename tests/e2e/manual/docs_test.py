@@ -23,6 +23,8 @@ FLAG_GROUPS = {
     "network": ["--tracker", "--gossip", "--join", "--listen", "--zone", "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit",
                 "--threads"],
     "source": ["--exclude", "--exclude-from", "--gitignore", "--dereference"],
+    "update": ["--update", "--delete", "--delete-before", "--delete-excluded", "--max-delete", "--allow-empty", "--dry-run", "--rehash"],
+    "release": ["--then", "--keep", "--before", "--shared", "--unshare", "--only", "--except", "--from", "--copy", "--same-owner"],
     "URL": ["--sha256", "--header", "--no-sign-request", "--trust-peers", "--origin-connections"],
 }
 

@@ -183,7 +183,6 @@ class Files(Examples):
                 (folder / name).write_text(text)
         self.values["LINK"] = link_in(self.daemon_step("seeding"))
         self.step()
-        self.step()
         self.assertEqual([(copy / name).read_text() for name in (".env", "uploads/b")], ["live", "live"])
 
         self.path("here", "build").mkdir()
@@ -192,7 +191,7 @@ class Files(Examples):
         self.last_daemon.stop()
         (site / "db.conf").write_text("password")
         (site / "db.conf").chmod(0o600)
-        self.values["LINK"] = link_in(self.daemon_step("seeding"))
+        self.provide("site --gitignore --exclude /uploads")
         self.step(EXISTS)
         self.assertEqual((copy / "db.conf").read_text(), "none")
         self.step()
