@@ -73,7 +73,7 @@ endif()
 
 # For `./dev test`: the main jobs, and the guarantees whose loss would cost most. Each takes under a minute.
 set(short content "swarm Swarms" "swarm Resume" "swarm Liars" exit_code url keys "engine Commands" "cp Targets" "applications Hooks"
-    release "targets Deletes" "private Routes" "private Excludes" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
+    release "targets Deletes" "rules Fetch" "rules Deploy" docs "manual Pages" "manual Files" "manual Clusters" "manual Mounts")
 
 # For `./dev test all`. Each playbook costs seconds of CPU time; CI tests the same rules through deploy.sh.
 set(extended "script_flags Versions" "script_flags Builds" "script_flags Rollbacks" "script_flags SharedPaths")
@@ -129,7 +129,7 @@ add_e2e_classes(agent/user_paths Unmounting Publishing)
 add_e2e_classes(clusters/access Rotation KeyFile Closing BesideLastRelease StoreOf3e1a047)
 add_e2e_classes(clusters/gossip Contents Lookups Looks Identities ClosedClusters)
 add_e2e_classes(clusters/init Setup Invites Recovery Operators BesideLastRelease)
-add_e2e_classes(clusters/joined Seeding OtherCommands BesideLastRelease)
+add_e2e_classes(clusters/joined Seeding Setups OtherCommands BesideLastRelease)
 add_e2e_classes(clusters/service_store Service)
 add_e2e_classes(cp/cp Targets Habits Permissions Excludes Mounts Sources Sudo Failures Tunnels Ssh BesideLastRelease)
 add_e2e_classes(agent/dead_mount DeadMount)
@@ -145,7 +145,9 @@ add_e2e_classes(folders/archive Privileges Releases)
 add_e2e_classes(folders/changes Cuts Names ManyFiles Reads Resume ResumeThroughAnAgent ResumeTheOnlyCopy BesideLastRelease
                 UnfinishedCopyOf3e1a047)
 add_e2e_classes(folders/placeholders Placeholders)
-add_e2e_classes(folders/private Routes Tops Releases Excludes BesideLastRelease HolderOfLastRelease SeededBy3e1a047)
+add_e2e_classes(folders/private Routes Tops Releases BesideLastRelease HolderOfLastRelease SeededBy3e1a047)
+add_e2e_classes(folders/rules Fetch FetchThroughAgents FetchTheOnlyCopy FetchArchive FetchName FetchPrefix Cp CpThroughAgents CpLink CpPrefix
+                Deploy Follow)
 add_e2e_classes(folders/targets Deletes FileSystems)
 add_e2e_classes(folders/update RandomTrees Kills)
 add_e2e_classes(guarantees/damage Contents Blobs)

@@ -15,7 +15,7 @@ from tests.e2e.guarantees.suspects_test import corrupt
 from tests.e2e.object_stores.live_objects_test import Live, cases
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, stored_bytes
 from tests.e2e.support.builds import Builds
-from tests.kit.harness import BINARY, DISK_FULL, EXISTS, LIMIT, OK
+from tests.kit.harness import BINARY, EXISTS, LIMIT, OK
 from tests.kit.hosts import CHUNK, MIB, files_in, samples
 from tests.kit.waiting import wait_until
 
@@ -415,17 +415,14 @@ class Turns(Sources):
 
 
 class SmallDisks(Sources):
-    @cases((True,), (False,))
-    def test_an_update_that_needs_the_space_of_its_deletions_changes_nothing(self, has_agent):
-        self.put("large", os.urandom(4 * MIB))
-        self.sync(host := self.host_on_disk(7 * MIB))
-        self.drop("large")
-        self.put("next", os.urandom(4 * MIB))
-        if has_agent:
-            host.start_agent()
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (DISK_FULL, "--dry-run"))
-        (host.got / "large").unlink()
-        self.sync(host)
+    def test_deleting_from_the_only_copy_frees_space_although_a_peer_has_read_it(self):
+        self.start_cluster(key=True)
+        host, peer = self.host_on_disk(7 * MIB).start_agent(*self.network_flags, "--min-free", 0), self.host(agent=True)
+        for step in range(3):
+            self.put(f"step{step}", os.urandom(3 * MIB))
+            self.sync(host, "--update", "--delete-before", *NONE)
+            self.sync(peer, reads=0)
+            self.drop(f"step{step}")
 
     def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
         host = self.host_on_disk(7 * MIB)

@@ -1,5 +1,6 @@
-"""Private entries, the top of an existing target, the excludes of `seed`, and the ids of links that 0.8.0 has made."""
+"""Private entries and excludes where rules_table.py does not reach: in transit, in mounts and releases, and beside earlier versions."""
 
+import json
 import os
 import shutil
 import stat
@@ -11,8 +12,8 @@ from tests.e2e.folders.archive_test import SECRET, files_with
 from tests.e2e.folders.archives import STRANGER, USER, Archives, HostOf, needs_root
 from tests.e2e.replicas.retention_test import Fleet
 from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways
-from tests.kit.harness import CORRUPT, OK, USAGE
-from tests.kit.hosts import CHUNK, MIB, Host, Hosts, http_get, needs_fuse, wait_release
+from tests.kit.harness import OK, UNREACHABLE, USAGE
+from tests.kit.hosts import CHUNK, MIB, Host, http_get, needs_fuse, wait_release
 from tests.kit.waiting import wait_until
 
 AT_SOURCE = {".env": 0o640, "run": 0o700, "keys": 0o750, "keys/id": 0o644, "empty": 0o700, "public": 0o644}
@@ -71,33 +72,29 @@ class Routes(Apps):
                 self.assertEqual([(host.copy / name).stat().st_uid for name in PRIVATE], [0] * len(PRIVATE))
                 self.stop_seeder()
 
-    def test_the_modes_of_a_copy_a_part_and_a_single_file(self):
-        host = Host(self, "host")
-        host.run("fetch", link := self.link(), "-o", "copy")
-        host.run("fetch", self.link("--private", "open"), "-o", "opened")
+    def test_parts_have_the_modes_of_a_whole_copy(self):
+        host, link = Host(self, "host"), self.link()
         for pattern in ("public", "keys", "*"):
             host.run("fetch", link, "-o", "parts", "--only", pattern)
-        self.assertEqual([modes_in(self.folder / name) for name in ("copy", "opened", "parts")], [IN_COPY, OPENED, IN_COPY])
+        self.assertEqual(modes_in(self.folder / "parts"), IN_COPY)
 
-        host.run("fetch", self.link(path=self.source / ".env"), "-o", "single")
-        self.source.chmod(0o750)
-        host.run("fetch", self.link(), "-o", "closed")
-        self.assertEqual([mode_of(self.folder / name) for name in ("single", "closed", "copy")], [0o600, 0o700, 0o755])
-
-    def test_an_update_closes_private_entries_and_verify_reports_open_ones(self):
+    def test_verify_warns_of_private_entries_that_are_open(self):
         host, link = Host(self, "host"), self.link()
-        host.run("fetch", self.link("--private", "open"), "-o", copy := self.folder / "copy")
-        verify = host.start("verify", link, copy, "--json")
-        self.assertEqual(verify.wait(), CORRUPT)
-        self.assertCountEqual([line.split(":")[0] for line in verify.json_lines()[0]["differences"]], PRIVATE)
+        host.run("fetch", link, "-o", "copy", "--private", "open")
+        self.assertIn("private at the source", host.run("verify", link, "copy").error_text())
+        host.run("fetch", link, "-o", "copy", "--update", "--private", "keep")
+        self.assertNotIn("private", host.run("verify", link, "copy").error_text())
 
-        (copy / "run").write_text("replaced, and not only changed in place")
-        (copy / "public").chmod(0o600)
-        host.run("fetch", link, "-o", copy, "--update")
-        self.assertEqual(modes_in(copy), IN_COPY | {"public": 0o600})
-        for path in (copy, self.source):
-            host.run("verify", link, path)
-        self.assertIn("up to date", host.run("fetch", link, "-o", copy, "--update", "--dry-run").error_text())
+    def test_a_host_that_has_lost_the_excludes_asks_a_peer_or_says_what_to_pass(self):
+        host, (seeder, link) = Host(self, "host"), self.seed(self.source, "--private", "open", "--exclude", ".env")
+        host.run("fetch", link, "-o", "copy")
+        self.random_file("copy/.env", 10)
+        shutil.rmtree(host.folder / "state")
+        host.run("verify", link, "copy")
+        seeder.stop()
+        shutil.rmtree(host.folder / "state", ignore_errors=True)
+        self.assert_refused(host.start("verify", link, "copy", "--stall-timeout", "0.1"), (UNREACHABLE, "--exclude"))
+        host.run("verify", link, "copy", "--exclude", ".env")
 
     def test_http_withholds_private_files(self):
         host = HostOf(self, "host").start_agent()
@@ -122,21 +119,6 @@ class Routes(Apps):
 
 
 class Tops(Apps):
-    def test_an_existing_top_gains_no_permissions(self):
-        host = Host(self, "host")
-        for kind in ((), ("--archive",)):
-            folder, file = (self.link(*kind, path=path) for path in (self.source, self.source / "public"))
-            for flag in ("--overwrite", "--update"):
-                for mode in (0o700, 0o750, 0o755):
-                    with self.subTest(kind=kind, flag=flag, mode=oct(mode)):
-                        (top := self.folder / f"top{len(self.processes)}").mkdir(mode)
-                        host.run("fetch", folder, "-o", top, flag)
-                        self.assertEqual((mode_of(top), mode_of(top / "public")), (mode, 0o644))
-
-                        (single := top / "single").touch(mode & 0o666)
-                        host.run("fetch", file, "-o", single, flag)
-                        self.assertEqual((mode_of(single), single.stat().st_size > MIB), (mode & 0o666, True))
-
     @needs_root
     def test_a_replaced_top_keeps_its_readers(self):
         (top := self.folder / "top").mkdir(0o750)
@@ -165,24 +147,6 @@ class Releases(Apps):
         self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
         self.assert_refused(self.publish(), (USAGE, r"4 private files or folders \(\.env, empty, keys, run\).*--private keep.*--private open"))
         self.assert_refused(self.publish("--private", "open", "--archive"), (USAGE, "cannot be combined"))
-
-        host, app = Host(self, "host"), self.folder / "app"
-        self.source.chmod(0o700)
-        follower = None
-        for number, (flag, wanted) in enumerate((("keep", IN_COPY), ("open", OPENED)), 1):
-            link = (publisher := self.publish("--private", flag)).first_line()
-            follower = follower or host.follow(link, app)
-            wait_release(follower, number)
-            self.assertEqual((modes_in(app / "current"), mode_of(app / "current")), (wanted, 0o755))
-            publisher.stop()
-
-        for name, mode in OPENED.items():
-            (self.source / name).chmod(mode)
-        (self.source / "new").touch()
-        self.publish("--exclude", "*.log")
-        wait_release(follower, 3)
-        self.assertEqual(mode_of(app / "current"), 0o755)
-        self.assertLessEqual({"excludes", "private_folders"} & host.run("inspect", link, "--json").json_lines()[0].keys(), set())
 
     @needs_root
     def test_root_gives_private_entries_to_the_owner_of_the_folder(self):
@@ -216,31 +180,6 @@ class Releases(Apps):
         host.run("deploy", app, "release", second, "--shared", "keys/id", "--shared", ".env")
         self.assertEqual(files_with(SECRET, app / "shared", USER), [".env", "id"])
         self.assertEqual(files_with(SECRET, app, STRANGER), [])
-
-
-class Excludes(Hosts, Copies):
-    def setUp(self):
-        super().setUp()
-        for name in (".env", "uploads/1"):
-            self.random_file(f"model/{name}", 10)
-        self.link = self.seed(self.source, "--exclude", ".env", "--exclude", "uploads/", "--exclude", "*.log", "--exclude", "!old.log")[1]
-
-    def litter(self, folder):
-        return [self.random_file(f"{folder}/{name}", 5) for name in (".env", "uploads/a/2", "gone/today.log", "gone/old.log", "extra")]
-
-    def test_they_protect_from_delete_until_delete_excluded(self):
-        for host in (Host(self, "plain"), Host(self, "cached").start_agent()):
-            own, update = self.litter(host.folder / "copy"), ("fetch", self.link, "-o", host.folder / "copy", "--update")
-            host.run(*update, "--delete")
-            self.assertEqual([path.exists() for path in own], [True, True, True, False, False])
-            host.run(*update, "--delete-excluded")
-            self.assert_files(self.source, host.folder / "copy", ["weights", "sub/token"])
-
-    def test_cp_of_the_link_keeps_them_and_the_private_file(self):
-        own = self.litter("hosts/a/model")
-        self.cp(self.link, "a:", "--update", "--delete")
-        self.assertEqual([path.exists() for path in own], [True, True, True, False, False])
-        self.assertEqual([mode_of(self.hosts / "a/model" / name) for name in ("sub/token", "weights")], [0o600, 0o644])
 
 
 class SeededBy3e1a047(Versions, Copies):
@@ -341,6 +280,32 @@ class BesideLastRelease(WithLastRelease, Copies):
             self.assertTrue(file.exists(), file)
             file.unlink()
             self.assert_private_copy(file.parent)
+
+    def test_it_gives_the_paths_of_a_group_to_their_owner(self):
+        link = self.seed(write_app(self.folder / "app"))[1]
+        with self.by(OLD):
+            self.host.run("fetch", link, "-o", self.got)
+        self.assertEqual(modes_in(self.got), IN_COPY)
+
+    def test_publish_records_its_excludes_only_once_the_folder_has_changed(self):
+        def publish():
+            publisher = self.publisher.start("publish", "app", self.source, "--key", "publisher.key", *self.network_flags, "--json",
+                                             "--private", "keep", "--exclude", "*.log")
+            published = json.loads(publisher.first_line())
+            excludes = self.host.run("inspect", published["link"], "--json").json_lines()[0].get("excludes")
+            publisher.stop()
+            return published["content"], excludes
+
+        self.env["P2P_TEST_RECONNECT_TIME"] = "1"
+        self.start_cluster()
+        self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+        self.random_file("model/source.log", 10)
+        self.random_file("model/of-the-group", 10).chmod(0o640)
+        with self.by(OLD):
+            first = publish()
+        self.assertEqual(publish(), (first[0], None))
+        self.random_file("model/new", 10)
+        self.assertEqual(publish()[1], ["*.log"])
 
     @both_ways
     def test_a_store_is_served_after_a_change_of_version(self, first, second):

@@ -9,8 +9,8 @@ import sys
 import unittest
 
 from tests.e2e.support.builds import Builds
-from tests.kit.harness import BINARY, DISK_FULL, EXISTS, FAILED, LIMIT, OK, USAGE
-from tests.kit.hosts import CHUNK, MIB, Host
+from tests.kit.harness import BINARY, EXISTS, FAILED, LIMIT, OK, USAGE
+from tests.kit.hosts import CHUNK, Host
 from tests.kit.waiting import DEADLINE, wait_until
 
 SYSTEM_CALLS = {"flock": 73, "fsync": 74, "fchmod": 91, "fchown": 93, "fsetxattr": 190, "flistxattr": 196, "fremovexattr": 199, "linkat": 265,
@@ -133,16 +133,6 @@ class FileSystems(Targets):
         first.stop(signal.SIGKILL)
         relay.release()
         self.assertEqual(self.update(link, binary=binary).wait(), OK)
-
-    def test_a_full_disk_deletes_nothing_before_the_download(self):
-        _, link = self.serve_link(self.source)
-        done = self.in_mounts(f'mount -t tmpfs -o size={MIB} none srv; cat /dev/zero >srv/old || true;'
-                              f'"$0" fetch "$1" -o srv --update --delete || test $? = {DISK_FULL};'
-                              '"$0" fetch "$1" -o srv --update --delete --dry-run; rm srv/old;'
-                              '"$0" fetch "$1" -o srv --update --delete; diff -r shop srv', link)
-        self.assertEqual(done.returncode, OK, done.stderr)
-        self.assertIn("list them with --dry-run", done.stderr)
-        self.assertRegex(done.stdout, "delete +old")
 
     def test_a_folder_of_a_container_image_is_updated_but_not_replaced(self):
         relay, link = self.serve_link(self.source)

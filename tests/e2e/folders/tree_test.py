@@ -63,10 +63,9 @@ class Choice(Hosts):
         for name in (".env", "a", "b,c"):
             self.random_file(f"app/{name}", 1)
         for arguments, reason in ((("-", "--exclude", "x"), "need a path"), (("-", "-a"), "need a path"),
-                                  (("app", "--exclude", "./.env"), "'./.env'"), (("app", "--exclude-from", "app"), "cannot read app")):
+                                  (("app", "--exclude", "../.env"), "'../.env'"), (("app", "--exclude-from", "app"), "cannot read app")):
             self.assert_refused(self.publisher.start("seed", *arguments), (USAGE, reason))
-        for command in ("seed", "inspect"):
-            self.assert_refused(self.publisher.start(command, "app", "--exclude", "app/.env"), (USAGE, "write --exclude '/.env'"))
+        self.assert_refused(self.publisher.start("inspect", "app", "--exclude", "app/.env"), (USAGE, "write '/.env'"))
         kept = self.publisher.run("inspect", "app", "--files", "--json", "--exclude", "[ab]", "--exclude", "b,c")
         self.assertEqual(set(listed(kept)), {".env"})
 
@@ -106,12 +105,9 @@ class ThroughAgent(Hosts):
         self.data = self.blob.read_bytes()
         self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
         publish = ("publish", "app", "app", "--key", "publisher.key")
-        self.assert_refused(self.publisher.start(*publish, "--exclude", "*"), (USAGE, "everything in app is excluded"))
+        self.assert_refused(self.publisher.start(*publish, "--exclude", "*"), (USAGE, "all of its files are excluded"))
         published = self.publisher.run(*publish, "--json", *self.FLAGS).json_lines()[0]
-        top = (self.folder / "app").stat()
-        shutil.rmtree(self.index.parent)  # a release records no excludes
-        os.utime(self.folder / "app", ns=(0, top.st_mtime_ns))
-        self.assertEqual(published["content"], self.publisher.run("inspect", "app", "--json", "--archive", "-L").json_lines()[0]["content"])
+        self.assertEqual(published["content"], self.content)
         self.blob.unlink()
         self.assert_served(published["link"], Host(self, "other"))
 
