@@ -171,6 +171,33 @@ class Written(Downgrade, HostArchive):
         self.host.agent.stop()
         self.assert_store_survives("new-store", complete=3)
 
+    def test_group_marks_are_the_owners_and_a_manifest_of_version_6_is_kept(self):
+        self.use_stored_key()
+        self.host.store = self.folder / "new-store"
+        self.host.start_agent(*self.network_flags)
+        folder = self.folder / "team"
+        for file in (self.random_file(folder / "notes", 1000), single := self.random_file("single", 1000)):
+            file.chmod(0o640)
+        for source in (folder, single):
+            seeder, link = self.seed(source, "--no-agent", *self.network_flags)
+            self.host.run("fetch", link, "--store-only", "--pin")
+            seeder.stop()
+
+        current = self.binary
+        self.downgrade()
+        self.host.start_agent(*self.network_flags)
+        self.host.run("fetch", self.host.run("link", "team").first_line(), "-o", self.got)
+        self.assert_same(folder, self.got)
+        self.assertEqual((self.got / "notes").stat().st_mode & 0o777, 0o600)
+        self.assertIn("unsupported version 6", self.host.listed()["single"]["problem"])
+        self.host.run("gc")
+        self.assertEqual(self.host.agent.stop(), OK)
+
+        self.binary = current
+        self.host.start_agent(*self.network_flags)
+        self.host.run("fetch", self.host.run("link", "single").first_line(), "-o", copy := self.folder / "copy")
+        self.assert_same(single, copy)
+
     def test_a_deployment_keeps_its_shared_data_and_runs_no_migration_twice(self):
         flags = (*contents.SHARED, "--before", contents.MIGRATE)
         for number in (1, 2):
