@@ -150,6 +150,13 @@ class Copy(Command):
         name = "" if self.has_slash and self.has("-T") else f"{self.name}/"
         return any(matches(each, name + path) and not matches(each, name) for each in readings)
 
+    def missed_files(self):
+        """The included files that a pattern would match without the source's name at its start."""
+        if self.before["facts"].get(f"file {self.source}/{self.name}") == "folder":
+            return set()
+        meant = [f"/{rest}" for first, _, rest in (pattern.lstrip("/").partition("/") for pattern in self.patterns) if first == self.name and rest]
+        return {path for path in self.selected() if any(matches(pattern, path) for pattern in meant)}
+
     def surplus(self):
         return {path for path in super().surplus() if not self.rsync_protects(path)}
 

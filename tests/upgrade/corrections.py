@@ -16,10 +16,22 @@ final    afterwards the two runs differ in so much that the rest of the script i
 of       the class of commands.py whose steps the function gets, as an instance; by default Step, for all
 """
 
+from tests.kit.harness import USAGE
 from tests.upgrade.breaks import Correction
+from tests.upgrade.commands import Copy
 
 CORRECTIONS = []
 
 
 def correction(**fields):
     return lambda function: CORRECTIONS.append(Correction(function, **fields))
+
+
+@correction(step="Correct an exclude that now exits with 2", loss="a file that was meant to be excluded reaches the hosts", refuses=True, of=Copy)
+def an_exclude_that_misses_its_file_is_refused(copy):
+    return copy.exits[1] == USAGE and bool(copy.missed_files()) and copy.is_about_result()
+
+
+@correction(step="`cp` now refuses it at the source, without `host` events", gain="one refusal, before any host is changed", of=Copy)
+def the_source_refuses_before_the_hosts(copy):
+    return copy.exits[1] == USAGE and bool(copy.missed_files()) and copy.is_about_output()
