@@ -41,7 +41,7 @@ std::filesystem::path user_config_folder() { return xdg_folder("XDG_CONFIG_HOME"
 
 std::optional<std::filesystem::path> joined_user_folder() {
   std::filesystem::path folder = user_config_folder();
-  if (std::error_code ignored; !folder.empty() && exists(folder / kJoinedName, ignored))
+  if (std::error_code ignored; !folder.empty() && exists(folder / "agent.toml", ignored))
     return folder;
   return std::nullopt;
 }

@@ -17,11 +17,9 @@ Result<std::filesystem::path> make_state_folder();
 // A folder of the state folder, made where it is missing, for the user alone.
 Result<std::filesystem::path> make_state_folder(const std::string& name);
 
-// `p2p init` and `p2p join` leave this file in the configuration folder.
-inline constexpr char kJoinedName[] = "joined";
 // $XDG_CONFIG_HOME/p2p, or ~/.config/p2p, or empty.
 std::filesystem::path user_config_folder();
-// That folder, if it has kJoinedName.
+// That folder, if it has an agent.toml.
 std::optional<std::filesystem::path> joined_user_folder();
 // For hints: the command that runs "agent" or "tracker", with its configuration in that folder.
 std::string service_command(const std::string& service);

@@ -29,6 +29,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kSystemFolder = "/etc/p2p";
 constexpr const char* kTarballFolder = "/usr/local/etc/p2p";
+constexpr const char* kAgentDropIns = "/etc/systemd/system/p2p-agent.service.d";
 
 bool is_there(const fs::path& path) { return access(path.c_str(), F_OK) == 0; }
 
@@ -81,10 +82,40 @@ Status run_program(const std::vector<std::string>& arguments, const ChildOptions
   return io_error("`" + absl::StrJoin(arguments, " ") + "` failed");
 }
 
+Result<ServiceConfig> read_service_config(const fs::path& folder, const std::string& service) {
+  const fs::path file = folder / (service + ".toml");
+  P2P_ASSIGN(const auto text, read_state_file(file, kMaxConfigBytes));
+  auto config = ServiceConfig::parse(text.value_or(""), service);
+  if (!config) return config.error().prefixed(file.string() + ": ");
+  return config;
+}
+
 std::optional<fs::path> joined_folder() {
-  if (auto folder = joined_user_folder()) return folder;
-  for (fs::path folder : {kSystemFolder, kTarballFolder})
-    if (is_there(folder / kJoinedName)) return folder;
+  std::vector<fs::path> folders = {user_config_folder(), kSystemFolder, kTarballFolder};
+  // A home that this user cannot enter is another user's, as after `su`.
+  if (folders[0].empty() || (!is_there(folders[0]) && errno == EACCES))
+    folders.erase(folders.begin());
+
+  for (const fs::path& folder : folders)
+    if (const auto config = read_service_config(folder, "agent");
+        !config || !config->get("cluster-key").empty())
+      return folder;
+  for (std::error_code ignored; const fs::path& folder : folders)
+    if (symlink_status(folder / kClusterKeyName, ignored).type() != fs::file_type::not_found)
+      return folder;
+  return std::nullopt;
+}
+
+std::optional<fs::path> unit_with_cluster_key() {
+  std::error_code failure;
+  std::vector<fs::path> files(fs::directory_iterator(kAgentDropIns, failure), {});
+  if (failure && may_exist(kAgentDropIns)) return kAgentDropIns;
+  if (const auto unit = installed_unit("agent")) files.push_back(*unit);
+
+  for (const fs::path& file : files)
+    for (const char* sign : {"--cluster-key", "CLUSTER_KEY=", "EnvironmentFile="})
+      if (read_whole_file(file, kMaxUnitBytes).value_or(sign).find(sign) != std::string::npos)
+        return file;
   return std::nullopt;
 }
 
@@ -121,13 +152,6 @@ Status HostSetup::check_unit() const {
   return exists_error(
       foreign_unit_->string(),
       " does not read /etc/p2p/agent.toml; configure that service by hand, or remove it");
-}
-
-Result<ServiceConfig> HostSetup::read_config(const std::string& service) const {
-  P2P_ASSIGN(const auto text, read_state_file(config_of(service), kMaxConfigBytes));
-  auto config = ServiceConfig::parse(text.value_or(""), service);
-  if (!config) return config.error().prefixed(config_of(service).string() + ": ");
-  return config;
 }
 
 Status HostSetup::prepare() {
@@ -194,8 +218,8 @@ Status HostSetup::finish(const fs::path& socket) const {
     if (!allow_as_group(socket, caller_id_))
       net::log_warn(caller_ + " can use the agent after the next login");
   }
-  return write(folder_ / kJoinedName, "`p2p init` or `p2p join` has set up this folder.\n",
-               Readers::kAll);
+  // After a return to 0.9.0, `seed` would make open links without this file.
+  return write(folder_ / "joined", "Only p2p 0.9.0 and older read this file.\n", Readers::kAll);
 }
 
 }  // namespace p2p::cli

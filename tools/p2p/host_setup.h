@@ -27,8 +27,13 @@ bool runs_systemd();
 // Fails unless the program's exit code is 0.
 Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options = {});
 
-// The configuration folder, if one of those commands has been run for this user or this host.
+// A missing file counts as empty.
+Result<ServiceConfig> read_service_config(const std::filesystem::path& folder,
+                                          const std::string& service);
+// This user's or this host's configuration folder, if it has a cluster key or cannot be read.
 std::optional<std::filesystem::path> joined_folder();
+// The agent's unit or one of its drop-ins, if that may pass a cluster key.
+std::optional<std::filesystem::path> unit_with_cluster_key();
 
 class HostSetup {
  public:
@@ -44,8 +49,6 @@ class HostSetup {
   std::filesystem::path config_of(const std::string& service) const {
     return folder_ / (service + ".toml");
   }
-  // A missing file counts as empty.
-  Result<ServiceConfig> read_config(const std::string& service) const;
 
   // Makes the folder, and the services' user. Call it before the following.
   Status prepare();
@@ -53,7 +56,7 @@ class HostSetup {
   Status share(const std::filesystem::path& path, Readers readers) const;
   // Installs the unit if it is missing, enables it, and returns once the service is ready.
   Status start(const std::string& service, bool restarts) const;
-  // Lets the caller use the agent, also before the next login, and marks the host as joined.
+  // Lets the caller use the agent, also before the next login.
   Status finish(const std::filesystem::path& socket) const;
 
  private:

@@ -7,10 +7,10 @@
 #include <vector>
 
 #include "absl/strings/str_split.h"
+#include "agent/socket_path.h"
 #include "net/log.h"
 #include "node/link_owners.h"
 #include "os/key_file.h"
-#include "os/state_file.h"
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/parser/command_line.h"
 
@@ -32,8 +32,7 @@ std::vector<std::string> listed_values(const ServiceConfig& config, const std::s
 }
 
 Result<JoinedCluster> read_joined_cluster(const std::filesystem::path& folder) {
-  P2P_ASSIGN(const auto text, read_state_file(folder / "agent.toml", kMaxConfigBytes));
-  P2P_ASSIGN(const ServiceConfig config, ServiceConfig::parse(text.value_or(""), "agent"));
+  P2P_ASSIGN(const ServiceConfig config, read_service_config(folder, "agent"));
 
   JoinedCluster cluster;
   cluster.key_file = config.first("cluster-key");
@@ -96,6 +95,24 @@ void adopt_if_named(NetworkOptions& options, const std::vector<HostPort>& owners
     adopt_cluster(options, *cluster);
 }
 
+// Why this host has a cluster key, or may have one. Returns nothing only if it has none.
+std::optional<std::string> cluster_key_evidence(const AgentOptions& options) {
+  if (const auto folder = joined_folder()) {
+    const auto cluster = read_joined_cluster(*folder);
+    return cluster ? "the key is " + cluster->key_file : cluster.error().message;
+  }
+  if (agent_listens(options)) {
+    const auto agent = require_agent(options);
+    if (!agent) return agent.error().message;
+    if (agent->status().key_hints.empty()) return std::nullopt;
+    return "only the agent at " + agent->socket().string() + " has it";
+  }
+  if (const auto socket = agent::forbidden_socket(options.socket))
+    return "this user may not ask the agent at " + socket->string();
+  if (const auto unit = unit_with_cluster_key()) return "see " + unit->string();
+  return std::nullopt;
+}
+
 }  // namespace
 
 void use_joined_cluster(NetworkOptions& options) {
@@ -121,27 +138,25 @@ void use_joined_cluster(NetworkOptions& options, const std::vector<HostPort>& ow
 }
 
 Status require_joined_cluster(NetworkOptions& options) {
-  const auto folder = joined_folder();
-  if (!folder) return {};
-
-  const auto cluster = read_joined_cluster(*folder);
-  if (cluster) adopt_cluster(options, *cluster);
-  if (cluster || !options.cluster_key.empty()) return {};
-  return cluster.error().reworded(
-      "this host is in a cluster, but this command can neither use the agent nor read the cluster "
-      "key. Run it as a member of the group p2p, or pass --no-agent for a link that works without "
-      "the key. The reason: ",
-      cluster.error().message);
+  use_joined_cluster(options);
+  const auto why = options.cluster_key.empty() ? cluster_key_evidence(options.agent) : std::nullopt;
+  if (!why) return {};
+  return usage_error(
+      "this host may have a cluster key, but this command runs without the agent and cannot read "
+      "the key. Run it as a member of the group p2p, pass --cluster-key FILE, or pass --no-agent "
+      "for a link that works without the key. The reason: ",
+      *why);
 }
 
-bool passes_limits_to_agent(const NetworkOptions& options) {
+bool has_own_limits(const NetworkOptions& options) {
   const auto is_own = [](const std::string& flag) { return !origins().host_wide.contains(flag); };
-  return std::ranges::any_of(options.limits.given_flags(), is_own) && joined_folder();
+  return std::ranges::any_of(options.limits.given_flags(), is_own);
 }
 
 Result<std::optional<client::Client>> choose_seeding_agent(const NetworkOptions& options,
                                                            AgentUse use) {
-  const auto scope = passes_limits_to_agent(options) ? LimitScope::kRequest : LimitScope::kProcess;
+  const bool passes_limits = has_own_limits(options) && cluster_key_evidence(options.agent);
+  const auto scope = passes_limits ? LimitScope::kRequest : LimitScope::kProcess;
   P2P_ASSIGN(auto agent, choose_agent(options, use, scope));
   if (!agent || !agent->status().key_hints.empty() || !joined_folder()) return agent;
 

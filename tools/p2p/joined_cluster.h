@@ -1,4 +1,4 @@
-// The cluster of `p2p init` or `p2p join`, for commands that do not get it from the host's agent.
+// This host's cluster key and trackers, for commands that do not get them from the host's agent.
 //
 // Call the functions that change options only after choose_agent(), since a command that has a
 // cluster key of its own bypasses the agent.
@@ -24,13 +24,14 @@ void use_joined_cluster(NetworkOptions& options, const std::vector<HostPort>& ow
 // For work that is impossible without a key, such as a replica request.
 void use_joined_cluster(NetworkOptions& options);
 
-// For a command that makes a link. On a joined host it fails unless the options then have a key.
+// For a command that makes a link. If this host may have a key, it fails unless the options then
+// have one.
 Status require_joined_cluster(NetworkOptions& options);
 
-// Whether the joined host's agent is to apply this command's own rate limits, so that the seeding
-// stays at the agent's port, which the firewall admits.
-bool passes_limits_to_agent(const NetworkOptions& options);
-// As choose_agent(), but on a joined host it returns no agent that would make an open link.
+// Whether a rate limit is given to this command, and not to all commands of the host.
+bool has_own_limits(const NetworkOptions& options);
+// As choose_agent(). If this host has a key, it returns no agent that lacks one, and the agent is
+// to apply the command's own limits: the firewall admits the agent's port.
 Result<std::optional<client::Client>> choose_seeding_agent(const NetworkOptions& options,
                                                            AgentUse use);
 

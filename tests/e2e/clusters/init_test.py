@@ -437,7 +437,10 @@ class Operators(Cluster):
         self.maker.agent = self.maker.start("--bounding-set=-dac_override,-dac_read_search", BINARY, "agent", "--config",
                                             self.maker.config / "agent.toml", binary="setpriv")
         self.maker.agent.wait_line(self.maker.agent.err, lambda line: "started an agent" in line)
-        self.assertNotIn("#", self.maker.start("seed", self.source).first_line())
+        limited = self.maker.start("seed", self.source, "--up-limit", "10MB/s")
+        self.assertNotIn("#", limited.first_line())
+        self.assertEqual(limited.stop(), OK)
+        self.assertNotIn("#", self.maker.run("seed", self.source).first_line())
         self.maker.run("keygen", "--publisher", "-o", "ci.key")
         self.maker.run("publish", "app", self.source, "--key", "ci.key", "--copies", 1)
 

@@ -447,7 +447,8 @@ Findings adapted_to_user_services(Findings findings) {
 Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorContext& context,
                          const SourceOptions& source) {
   std::string config_file = options.agent.never ? "" : origins().config_file;
-  const auto usual = joined_folder().value_or(kPackagedConfigFolder) / "agent.toml";
+  const auto folder = joined_user_folder() ? joined_user_folder() : joined_folder();
+  const auto usual = folder.value_or(kPackagedConfigFolder) / "agent.toml";
   if (config_file.empty() && !options.agent.never && options.agent.socket.empty() &&
       access(usual.c_str(), F_OK) == 0)
     config_file = usual;

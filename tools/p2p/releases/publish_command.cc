@@ -303,7 +303,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
   if (agent && !how.wants_copies()) plan.to_store = {*agent, how.paths.front()};
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
 
-  if ((run.agent() && !passes_limits_to_agent(how)) || options.seed.wants_copies()) {
+  if ((run.agent() && !has_own_limits(how)) || options.seed.wants_copies()) {
     *seeding = {};
     return run_without_seeding(publisher, std::move(plan));
   }

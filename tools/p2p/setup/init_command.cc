@@ -73,8 +73,8 @@ Result<HostFiles> read_host_files(const JoinOptions& options) {
   if (const auto folder = joined_folder(); folder && *folder != setup.folder())
     return exists_error("p2p is set up in ", folder->string(), "; run this ",
                         setup.has_services() ? "after you have moved that away" : "with sudo");
-  P2P_ASSIGN(ServiceConfig agent, setup.read_config("agent"));
-  P2P_ASSIGN(ServiceConfig tracker, setup.read_config("tracker"));
+  P2P_ASSIGN(ServiceConfig agent, read_service_config(setup.folder(), "agent"));
+  P2P_ASSIGN(ServiceConfig tracker, read_service_config(setup.folder(), "tracker"));
   std::filesystem::path key_file = agent.first("cluster-key");
   if (key_file.empty()) key_file = tracker.first("cluster-key");
   if (key_file.empty()) key_file = setup.folder() / kClusterKeyName;

@@ -39,7 +39,7 @@ fs::path store_in_use(const HostSetup& setup, const ServiceConfig& agent) {
 // Otherwise the cluster would list a host with a new store twice, once as down. A copy of the old
 // store has the file already.
 Status pass_on_identity(const HostSetup& setup, const fs::path& store) {
-  P2P_ASSIGN(const ServiceConfig saved, setup.read_config("agent"));
+  P2P_ASSIGN(const ServiceConfig saved, read_service_config(setup.folder(), "agent"));
   fs::path before = store_in_use(setup, saved);
   // The configuration was edited by hand or by Ansible, and no longer names the old store.
   if (before == store && !is_store(store)) before = default_store_of(setup);
@@ -81,7 +81,7 @@ Result<int> set_store(const SetStoreOptions& options) {
     return usage_error(Cause::kNotFound, "no agent is configured in ", setup.folder().string(),
                        "; run this with sudo, or pass --store to `p2p init` or `p2p join`");
   }
-  P2P_ASSIGN(ServiceConfig agent, setup.read_config("agent"));
+  P2P_ASSIGN(ServiceConfig agent, read_service_config(setup.folder(), "agent"));
   P2P_ASSIGN(const bool is_changed, apply_store(setup, agent, options.folder));
 
   const std::string store = store_in_use(setup, agent);

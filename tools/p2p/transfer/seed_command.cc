@@ -93,7 +93,7 @@ bool serves_open_link(const SeedOptions& options) {
 // Whether the seeding ends with this process, even if an agent does it.
 bool stays_in_foreground(const SeedOptions& options) {
   const bool has_several_paths = options.paths.size() > 1 && !demands_agent(options.agent);
-  return (has_several_paths || passes_limits_to_agent(options)) && !options.wants_copies();
+  return (has_several_paths || has_own_limits(options)) && !options.wants_copies();
 }
 
 Result<std::vector<std::filesystem::path>> absolute_paths(const std::vector<std::string>& given) {
@@ -278,11 +278,6 @@ std::string link_of_environment(const SeedOptions& options) {
   return same ? text : "";
 }
 
-void warn_of_bypass(const std::string& reason) {
-  if (joined_folder()) return;  // this process takes both from the host's configuration
-  net::log_warn("running without the agent, and without its cluster key and trackers: " + reason);
-}
-
 // Several paths are seeded in the foreground, with the same link each time, and
 // scripts rely on both. An agent without a cluster key would make a new secret for each run.
 Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options) {
@@ -291,7 +286,7 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options)
     const std::string why = "an agent cannot seed stdin";
     if (demands_agent(options.agent))
       return usage_error(why + "; pass --no-agent, or put the data in one file or folder");
-    if (agent_listens(options.agent)) warn_of_bypass(why);
+    if (agent_listens(options.agent)) net::log_info("running without the agent: ", why);
     return none;
   }
   const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
@@ -299,15 +294,17 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options)
   P2P_ASSIGN(auto agent, serves_open_link(options) ? choose_agent(options, use)
                                                    : choose_seeding_agent(options, use));
   if (!agent || !stays_in_foreground(options) || !agent->status().key_hints.empty()) return agent;
-  warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
+  net::log_info("running without the agent: to hand several paths over to it, pass --agent ",
+                agent->socket().string());
   return none;
 }
 
-// On a host of `p2p join`, the agent cannot read a private home folder or /tmp. This process can
-// bring such files to the cluster itself.
+// The agent's service cannot read a private home folder or /tmp. With the agent's key, this process
+// can bring such files to the cluster itself.
 bool can_stand_in_for(const client::Client& agent, const SeedOptions& options) {
   if (demands_agent(options.agent)) return false;
   NetworkOptions own;
+  if (stays_in_foreground(options)) own.cluster_key = options.cluster_key;
   use_joined_cluster(own);
   return shares_key(agent, read_cluster_keys(own.cluster_key).value_or({}));
 }
@@ -334,21 +331,18 @@ Result<Seeding> seed_another_way(const SeedOptions& options, const client::Clien
       !walk_paths({options.paths.begin(), options.paths.end()}, {options.name, true, options.tree}))
     return why;
 
-  // A release must outlast this process, in replicas or else in the agent's store.
-  const bool needs_store = options.is_release && !options.wants_copies();
-  if (!needs_store && can_stand_in_for(agent, options)) {
-    net::log_info("seeding from this process, since the agent cannot read the files");
-  } else if (options.is_release || (why.cause == Cause::kPermissionDenied && !stays)) {
-    net::log_info("copying the files into the agent's store, since it cannot read them");
-    auto stored = seed_from_store(options, agent);
-    if (!stored && stored.error().cause == Cause::kPermissionDenied) return why;
-    return stored;
-  } else if (stays) {
-    warn_of_bypass(why.message);
-  } else {
-    return why;
+  // The content must outlast this process, in replicas or else in the agent's store.
+  const bool must_last = options.is_release || (why.cause == Cause::kPermissionDenied && !stays);
+  if ((!must_last || options.wants_copies()) && can_stand_in_for(agent, options)) {
+    net::log_info("running without the agent: it cannot seed these files");
+    return seed_in_own_process(options);
   }
-  return seed_in_own_process(options);
+  if (!must_last) return why;
+
+  net::log_info("copying the files into the agent's store, since it cannot read them");
+  auto stored = seed_from_store(options, agent);
+  if (!stored && stored.error().cause == Cause::kPermissionDenied) return why;
+  return stored;
 }
 
 struct SeedFlags : SeedOptions {
@@ -446,7 +440,7 @@ Result<Seeding> start_seeding(SeedOptions options) {
       options.is_release ? nullptr : std::make_shared<const EarlierLinks>(options, *agent);
   auto seeding = seed_in_place(options, agent);
   if (!seeding) seeding = seed_another_way(options, *agent, Error(seeding.error()));
-  if (seeding && seeding->run->agent() && passes_limits_to_agent(options))
+  if (seeding && seeding->run->agent() && has_own_limits(options))
     P2P_TRY(seeding->run->limit_agent(limits));
   if (seeding) seeding->earlier = earlier;
   return seeding;
