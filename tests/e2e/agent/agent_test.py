@@ -190,8 +190,9 @@ class SeveralPaths(Agents):
         gone, link = self.seed(*self.paths, "--name", "both", "--no-agent", *self.key)
         gone.stop()
         self.assertEqual(self.ask("seeder", "fetch", link, "--detach").wait(), OK)
-        seed = self.start("seed", *self.paths, "--name", "both", env={"P2P_AGENT": "seeder.sock", "XDG_STATE_HOME": str(self.folder / "job")})
-        self.assert_fetched(self.fetch(seed.first_line(), "got"), self.expected, self.folder / "got")
+        seed = self.start("seed", *self.paths, "--name", "both",
+                          env={"P2P_AGENT": "seeder.sock", "P2P_CLUSTER_KEY": str(self.key[1]), "XDG_STATE_HOME": str(self.folder / "job")})
+        self.assert_fetched(self.fetch(seed.first_line(), "got", *self.key), self.expected, self.folder / "got")
         self.assertIn("running without the agent", seed.error_text())
         self.assertEqual(seed.stop(), OK, seed.error_text())
         self.assertEqual([entry["state"] for entry in self.contents("seeder").values()], ["wanted"])
@@ -225,8 +226,8 @@ class SeveralPaths(Agents):
             shutil.copy(file, self.folder / "many")
         refused = self.ask("seeder", "seed", *paths)
         self.assertEqual(refused.wait(), LIMIT, refused.error_text())
-        seed = self.start("seed", *paths, env={"P2P_AGENT": "seeder.sock"})
-        self.assert_fetched(self.fetch(seed.first_line(), "got"), self.folder / "many", self.folder / "got")
+        seed = self.start("seed", *paths, env={"P2P_AGENT": "seeder.sock", "P2P_CLUSTER_KEY": str(self.key[1])})
+        self.assert_fetched(self.fetch(seed.first_line(), "got", *self.key), self.folder / "many", self.folder / "got")
         self.assertIn("running without the agent", seed.error_text())
         self.assertEqual(self.contents("seeder"), {})
 

@@ -321,7 +321,6 @@ class Builds(Playbooks):
         self.assertEqual(self.run_p2p("keygen", "-o", key := config / "cluster.key").wait(), OK)
         tracker = self.tracker("--cluster-key", key)[1]
         (config / "agent.toml").write_text(f'[agent]\ncluster-key = "{key}"\ntracker = ["{tracker}"]\n')
-        (config / "joined").touch()
 
         del self.env["P2P_NO_AGENT"]
         self.env |= {"P2P_AGENT": str(self.folder / "sock"), "XDG_CONFIG_HOME": str(config.parent)}

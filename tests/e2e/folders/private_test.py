@@ -13,7 +13,7 @@ from tests.e2e.folders.archives import STRANGER, USER, Archives, HostOf, needs_r
 from tests.e2e.replicas.retention_test import Fleet
 from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways
 from tests.kit.harness import OK, UNREACHABLE, USAGE
-from tests.kit.hosts import CHUNK, MIB, Host, http_get, needs_fuse, wait_release
+from tests.kit.hosts import CHUNK, MIB, Host, http_get, needs_fuse
 from tests.kit.waiting import wait_until
 
 AT_SOURCE = {".env": 0o640, "run": 0o700, "keys": 0o750, "keys/id": 0o644, "empty": 0o700, "public": 0o644}
@@ -87,14 +87,14 @@ class Routes(Apps):
 
     def test_a_host_that_has_lost_the_excludes_asks_a_peer_or_says_what_to_pass(self):
         host, (seeder, link) = Host(self, "host"), self.seed(self.source, "--private", "open", "--exclude", ".env")
-        host.run("fetch", link, "-o", "copy")
-        self.random_file("copy/.env", 10)
+        host.run("fetch", link, "-o", copy := host.folder / "source")
+        (copy / ".env").touch()
         shutil.rmtree(host.folder / "state")
-        host.run("verify", link, "copy")
+        host.run("verify", link, copy)
         seeder.stop()
         shutil.rmtree(host.folder / "state", ignore_errors=True)
-        self.assert_refused(host.start("verify", link, "copy", "--stall-timeout", "0.1"), (UNREACHABLE, "--exclude"))
-        host.run("verify", link, "copy", "--exclude", ".env")
+        self.assert_refused(host.start("verify", link, copy, "--stall-timeout", "0.1"), (UNREACHABLE, "--exclude"))
+        host.run("verify", link, copy, "--exclude", ".env")
 
     def test_http_withholds_private_files(self):
         host = HostOf(self, "host").start_agent()
@@ -309,7 +309,7 @@ class BesideLastRelease(WithLastRelease, Copies):
 
     @both_ways
     def test_a_store_is_served_after_a_change_of_version(self, first, second):
-        app = write_app(self.folder / "app")
+        app = write_app(self.folder / "app", IN_COPY)
         with self.by(first):
             host, (seeder, link) = self.host.start_agent(), self.seed(self.source)
             host.run("fetch", link, "--store-only", "--pin")

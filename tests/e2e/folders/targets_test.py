@@ -70,7 +70,7 @@ class Deletes(Targets):
             self.assertFalse(extra.exists())
         extra = self.random_file("srv/shop/extra.c", 1)
         for pattern in ("logs,extra.c", "*.o,*.c", "logs/*, extra.c", "{logs,extra.c}", "*.{o,c}", "[ab],extra.c"):
-            self.assert_refused(self.update(link, "--except", pattern), (USAGE, "repeat --except"))
+            self.assert_refused(self.update(link, "--except", pattern), (USAGE, "repeat the flag"))
         self.assertTrue(extra.exists())
 
     def test_a_part_that_cannot_be_read_is_not_called_different(self):
@@ -87,7 +87,7 @@ class Deletes(Targets):
         mine = [self.random_file(f"srv/{name}", 1) for name in ("shop/shop/settings", "shop/.env", "other")]
         self.assert_refused(self.update(link, to=f"{self.got}/"), (USAGE, f"in {self.got}/shop, .* {self.got};"))
         self.assert_refused(self.update(link, to="srv"), (USAGE, f"in {self.got.parent}, .* {self.got};"))
-        self.assert_refused(self.update(link, "--except", "settings,.env"), (USAGE, "repeat --except"))
+        self.assert_refused(self.update(link, "--except", "settings,.env"), (USAGE, "repeat the flag"))
         self.assert_refused(self.update(link, "--max-delete", 1), (LIMIT, "would delete 2 "))
         self.assertTrue(all(path.exists() for path in mine))
         self.assert_refused(self.update(link, "--max-delete", 1, "--except", ".env", "--except", "setings", to="srv/"),

@@ -29,17 +29,25 @@ class Choice(Hosts):
         env = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
         subprocess.run([*git, "init", "-q"], env=env, check=True, capture_output=True)
         words = [*names, "*", "**", "**", "a*", "*.o", "?", "??", "[ab]", "[!a]*", "b\\ ", "\\#a", "\\!b", "\\[a]", "\\*", ".", ""]
-        outcomes = set()
-        for _ in range(int(os.environ.get("P2P_IGNORE_ROUNDS", "80"))):
+
+        def random_text():
             lines = [chance.choice(["", "", "", "!", "/", "!/"]) + "/".join(chance.choices(words, k=chance.choice([1, 1, 2, 3, 4])))
                      + chance.choice(["", "", "", "/", "  "]) for _ in range(chance.randrange(1, 9))]
-            text = chance.choice(["", "\ufeff"]) + chance.choice(["\n", "\r\n"]).join(lines)
-            (self.folder / "ignore").write_bytes(text.encode())
-            kept = subprocess.run([*git, "ls-files", "-zo", "-X", self.folder / "ignore"], cwd=tree, env=env, check=True,
+            return chance.choice(["", "\ufeff"]) + chance.choice(["\n", "\r\n"]).join(lines)
+
+        folders = sorted(path for path in tree.rglob("*") if path.is_dir() and not path.is_symlink())
+        outcomes = set()
+        for _ in range(int(os.environ.get("P2P_IGNORE_ROUNDS", "80"))):
+            texts = {folder: random_text() for folder in (tree, *chance.sample(folders, 2))}
+            for folder, text in texts.items():
+                (folder / ".gitignore").write_bytes(text.encode())
+            kept = subprocess.run([*git, "ls-files", "-zo", "--exclude-standard"], cwd=tree, env=env, check=True,
                                   capture_output=True, encoding="utf-8").stdout.split("\0")[:-1]
-            ours = listed(self.publisher.run("inspect", tree, "--files", "--json", "--exclude-from", "ignore"))
-            self.assertEqual({path for path, entry in ours.items() if entry["kind"] != "folder"}, set(kept), text)
-            outcomes.add(tuple(kept))
+            ours = listed(self.publisher.run("inspect", tree, "--files", "--json", "--gitignore"))
+            self.assertEqual({path for path, entry in ours.items() if entry["kind"] != "folder"}, set(kept), texts)
+            for folder in texts:
+                (folder / ".gitignore").unlink()
+            outcomes.add(tuple(path for path in kept if not path.endswith(".gitignore")))
         self.assertGreater(len(outcomes), 30)
 
     def test_every_refused_name_is_listed_with_a_flag_that_works_when_pasted(self):
