@@ -18,7 +18,7 @@ namespace {
 
 // At the source, the number of a stream has that of its host in these upper bits.
 constexpr int kHostShift = 32;
-constexpr std::size_t kObjectsPieceBytes = kMaxFramePayloadBytes / 8;
+constexpr std::size_t kObjectsPerMessageBytes = kMaxFramePayloadBytes / 8;
 
 // A file that the user has named is copied in spite of --exclude-from.
 std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source) {
@@ -119,10 +119,9 @@ void Coordinator::on_ready(std::size_t number, Time now) {
   logins_.on_ready(number);
   members_[number].state = State::kReady;
   const std::string_view objects = number > 0 && plan_.objects ? text_of(*plan_.objects) : "";
-  for (std::size_t at = 0; at < objects.size(); at += kObjectsPieceBytes)
-    send(
-        number,
-        frame_of(Objects{absl::Base64Escape(std::string(objects.substr(at, kObjectsPieceBytes)))}));
+  for (std::size_t at = 0; at < objects.size(); at += kObjectsPerMessageBytes)
+    send(number, frame_of(Objects{absl::Base64Escape(
+                     std::string(objects.substr(at, kObjectsPerMessageBytes)))}));
   if (number > 0) send_jobs(number, now);
   if (number == 0)
     for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));

@@ -50,6 +50,11 @@ Result<ComparedObjects> compare_objects(const FetchJob& job, const engine::Targe
   if (source.step == ListedSource::Step::kPreview) placement.max_deletes = UINT64_MAX;
   P2P_SET(compared.plan, UpdatePlan::make(manifest, *target.output, {.placement = placement}));
   engine::compare_versions(*compared.plan);
+  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
+    const bool has_failed_checksum = (*placement.url_copy->objects().ids)[i].checksum != Checksum();
+    if (compared.plan->change_of(i) == Change::kUndecided && has_failed_checksum)
+      compared.plan->decide_file(i, false);
+  }
   P2P_TRY(compared.plan->end_decisions());
 
   // The next survey then need not read the files that a checksum has confirmed.

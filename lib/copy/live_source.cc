@@ -147,7 +147,7 @@ Result<LiveSource::Offer> LiveSource::first() {
     for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
     unreadable_ = walked.skipped.size();
     for (const std::string& pattern : job_.tree.excludes)
-      if (std::ranges::count(walked.unused_excludes, pattern) == 0)
+      if (std::ranges::count(walked.unused_excludes, pattern) == 0 || !excludes.warnings.empty())
         matched_excludes_.push_back(pattern);
     P2P_TRY(add_vanished(walked.vanished));
     const bool has_patterns = !excludes.patterns.empty() || !job_.part.empty();

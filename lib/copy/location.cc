@@ -140,7 +140,9 @@ Seeding describe_source(const fs::path& path, const std::string& name, const Man
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
   if (content.archive) describe_groups(content, source);
   source.home = own_home();
-  return locate(path, std::move(source));
+  source = locate(path, std::move(source));
+  if (!content.archive) source.mode = ACCESSPERMS;  // only an archive's mode closes an existing top
+  return source;
 }
 
 std::size_t count_in(const fs::path& folder, const std::vector<std::string>& paths) {

@@ -211,11 +211,11 @@ struct Rescan {
   }
 };
 
-// A piece of an encoded ObjectList, in base64.
+// A part of an encoded ObjectList, in base64.
 struct Objects {
   static constexpr const char* kOp = "objects";
-  std::string piece;
-  friend void json_fields(auto& f, Objects& r) { P2P_KEYS(kRequired, piece); }
+  std::string data;
+  friend void json_fields(auto& f, Objects& r) { P2P_KEYS(kRequired, data); }
 };
 
 // The source of a job is that list. Its content has only some of the objects.

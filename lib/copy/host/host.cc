@@ -191,11 +191,11 @@ class CopyHost {
   }
 
   void start(const Objects& objects) {
-    std::string piece;
-    if (!absl::Base64Unescape(objects.piece, &piece) ||
-        objects_.size() + piece.size() > kMaxObjectListBytes)
+    std::string data;
+    if (!absl::Base64Unescape(objects.data, &data) ||
+        objects_.size() + data.size() > kMaxObjectListBytes)
       return fail(malformed_error("the source has sent an invalid list of objects"));
-    objects_ += piece;
+    objects_ += data;
   }
 
   void start(FetchJob job) {

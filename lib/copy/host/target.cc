@@ -135,6 +135,8 @@ void CopyTarget::compare_with_objects(TargetChoice choice) {
         if (!compared) return on_failed(compared.error());
         choice.target.placement.url_copy = compared->copy;
         if (!compared->plan) return begin(choice);
+        if (choice.action == Action::kCompare && !compared->plan->lines().empty())
+          return end(explain_difference(choice, *compared->plan));
 
         if (job_.listed->step == ListedSource::Step::kPreview) send_changes(*compared->plan);
         Done done{*choice.target.output, 0, compared->plan->counts()};

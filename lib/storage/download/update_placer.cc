@@ -62,7 +62,7 @@ class UpdatePlacer final : public Placer {
 
     Status opened = staging.lock(parent_, shown_parent_, name);
     const auto is_full = [&] { return !opened && opened.error().code == ErrorCode::kDiskFull; };
-    const bool deletes_before = job_.options.placement.deletes_before;
+    const bool deletes_before = job_.options.placement.deletes_before && !plan_->may_leak();
     if (deletes_before && (opened || is_full())) {
       P2P_TRY(delete_first());
       if (!opened) opened = staging.lock(parent_, shown_parent_, name);
@@ -198,7 +198,8 @@ class UpdatePlacer final : public Placer {
     if (freeable == 0) return full;
     return full.reworded(full.message, ". The old files take ", format_bytes(freeable),
                          ", and stay until the new ones are complete; to delete them first, pass "
-                         "--delete-before");
+                         "--delete-before",
+                         plan_->may_leak() ? " with --private keep or --private open" : "");
   }
 
   // Completes each file that an update replaces with the chunks that its old version has.

@@ -98,7 +98,8 @@ constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
      "$0 out of the folder, and may be dangling in a copy: $1; pass -L (--dereference) to seed the "
      "targets instead"},
     {"private file or folder", "private files or folders",
-     "$0 will be closed to other users in each copy: $1; pass --private open for the usual modes"},
+     "$0 will be closed to other users in each new copy: $1; pass --private open for the usual "
+     "modes"},
     {"private file or folder", "private files or folders",
      "$0 will be readable by other users in a copy, and through an agent's --http: $1; pass "
      "--private keep for a new link that keeps them private"},

@@ -44,7 +44,7 @@ class Mover {
     struct stat above {};
     if (fstat(folder, &above) != 0) return system_error("stat", plan_.shown_root() / path, errno);
     if (keeps || !restores_) set_owner(entry, above, source, name_part(from));
-    if (keeps) P2P_TRY(keep_acl(entry, folder, source, name_part(from)));
+    if (keeps) P2P_TRY(keep_acl(entry, folder, above, source, name_part(from)));
     if (keeps) P2P_TRY(give_new_group(entry, source, name_part(from)));
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(set_permissions(entry, folder, above,
@@ -106,11 +106,12 @@ class Mover {
   }
 
   // A lost ACL would change who may read the staged file.
-  Status keep_acl(std::size_t index, int folder, int source, const std::string& name) const {
+  Status keep_acl(std::size_t index, int folder, const struct stat& above, int source,
+                  const std::string& name) const {
     if (!plan_.manifest().entries[index].is_file()) return {};
     const auto shown = plan_.shown_root() / plan_.path_of(index);
     std::string acl;
-    if (S_ISREG(plan_.found(index).st_mode))
+    if (keeps_old_owner(index, above))
       P2P_SET(acl, read_acl(folder, shown.filename(), shown));
     else if (job_.policy.inherits)
       P2P_SET(std::tie(std::ignore, acl), inheritance_of(folder, shown.parent_path()));

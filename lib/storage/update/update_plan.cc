@@ -210,6 +210,12 @@ Result<Surplus> UpdatePlan::search_surplus() const {
   return surplus;
 }
 
+bool UpdatePlan::may_leak() const {
+  return std::ranges::any_of(entries_, [](const Found& each) {
+    return each.change == Change::kUndecided && each.access.audiences.is_wider_at_target();
+  });
+}
+
 void UpdatePlan::on_surplus_deleted() {
   for (std::string& path : std::exchange(surplus_.all, {}))
     other_lines_.push_back({Change::kDelete, std::move(path), ""});

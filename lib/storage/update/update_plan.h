@@ -88,6 +88,8 @@ class UpdatePlan {
   // Takes from the surplus what has become protected, or holds new files, since make(). Errors: as
   // there.
   Status review_surplus();
+  // Whether decide() may still stop the update, for a private file that more users can read here.
+  bool may_leak() const;
   // For Placement::deletes_before: the surplus is gone, and still counts as a change.
   void on_surplus_deleted();
   // Files that are to be replaced, and have no chunk that is present. The largest come first.

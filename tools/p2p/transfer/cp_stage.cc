@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "absl/strings/str_cat.h"
+#include "content/private_entries.h"
 #include "copy/listed_source.h"
 #include "engine/url/sync/weak_checksum.h"
 #include "net/log.h"
@@ -11,6 +12,7 @@
 #include "os/private_file.h"
 #include "os/remove_tree.h"
 #include "os/temp_folder.h"
+#include "storage/files/folders.h"
 #include "storage/scan/scan_steps.h"
 #include "storage/update/deletion_rule.h"
 
@@ -34,12 +36,33 @@ Result<ObjectList> sublist_of(const ObjectList& all, const Bitfield& chosen) {
                     std::make_shared<const std::vector<FileId>>(std::move(ids)), all.unmatched};
 }
 
-// Also removes the folders that this empties.
-Status remove_staged(const std::filesystem::path& data, std::filesystem::path path) {
-  for (; !path.empty(); path = path.parent_path()) {
-    if (std::remove((data / path).c_str()) == 0) continue;
-    const bool is_done = errno == ENOENT || errno == ENOTEMPTY || errno == EEXIST;
-    return is_done ? Status() : system_error("remove", data / path, errno);
+// The source would find a mistake only among the objects that are downloaded.
+Status check_excludes(const std::vector<std::string>& patterns, const Manifest& listed) {
+  P2P_ASSIGN(const auto doubts, doubts_about(patterns, {listed.name}));
+  ExcludeCheck check(doubts);
+  P2P_ASSIGN(NamePatterns excludes, parse_excludes(patterns));
+  const auto add = [&](std::string_view path, bool is_folder) {
+    if (path.empty() || check.empty()) return;
+    excludes.match(path, is_folder) ? check.add_harmless(path, is_folder)
+                                    : void(check.add(path, is_folder, true));
+  };
+  for (const std::string_view folder : parent_folders(listed, true)) add(folder, true);
+  for (const Entry& entry : listed.entries) add(entry.path, !entry.is_file());
+
+  P2P_TRY(check.verdict(listed.name + "/"));
+  return {};
+}
+
+// The source takes its marks from the modes, and a copy outside a setgid folder is its owner's.
+Status show_group_marks(const Manifest& content, const std::filesystem::path& data) {
+  auto marks = marks_below_top(content);
+  marks.emplace("", mark_of_folder(content, 0));
+  for (const auto& [name, mark] : marks) {
+    const std::filesystem::path path = name.empty() ? data : data / name;
+    struct stat status {};
+    if (mark != Audience::kGroup || lstat(path.c_str(), &status) != 0) continue;
+    if (chmod(path.c_str(), status.st_mode | (status.st_mode & (S_IRUSR | S_IXUSR)) >> 3) != 0)
+      return system_error("set the mode of", path, errno);
   }
   return {};
 }
@@ -73,12 +96,12 @@ Result<Bitfield> CopyStage::choose_objects(const ObjectList& all,
   const Manifest& listed = *all.manifest;
   if (plan.fetch.placement.deletes || plan.fetch.overwrite)
     P2P_TRY(check_has_files(listed, plan.fetch.placement.allows_empty, "empty the copies"));
+  P2P_TRY(check_excludes(plan.seeds.front().tree.excludes, listed));
   P2P_ASSIGN(NamePatterns excludes, parse_excludes(plan.seeds.front().tree.excludes));
 
   const auto count = static_cast<ChunkIndex>(listed.entries.size());
   Bitfield included(count), unwanted(count);
   std::vector<bool> staged;
-  unwanted_paths_.clear();
   for (ChunkIndex i = 0; i < count; ++i) {
     const Entry& entry = listed.entries[i];
     const bool is_excluded = !entry.path.empty() && excludes.match(entry.path, !entry.is_file());
@@ -87,7 +110,6 @@ Result<Bitfield> CopyStage::choose_objects(const ObjectList& all,
         !is_excluded && (held == on_hosts_.end() || held->second != (*all.ids)[i].key);
     if (!is_excluded) included.set(i);
     if (!is_excluded) staged.push_back(is_wanted);
-    if (!is_wanted) unwanted_paths_.push_back(entry.path);
     if (!is_wanted && entry.size_bytes > 0) unwanted.set(i);
   }
 
@@ -156,32 +178,64 @@ void CopyStage::add_host(const copy::Done& response) {
       on_hosts_.erase(entries[i].path);
 }
 
+// An earlier run may have left other versions of the objects that are not staged.
+Status CopyStage::keep_only_staged() const {
+  const std::filesystem::path data = how_.output;
+  P2P_ASSIGN(const ObjectList staged, sublist_of(objects_, staged_));
+  P2P_TRY(make_folder(data, ACCESSPERMS));
+  const Fd folder = open_folder(data);
+  P2P_ASSIGN(const Surplus surplus, find_surplus(*staged.manifest, {}, folder, data));
+  for (const std::string& path : surplus.all)
+    if (std::remove((data / path).c_str()) != 0) return system_error("remove", data / path, errno);
+
+  for (const Entry& entry : staged.manifest->entries) {
+    if (entry.size_bytes > 0) continue;
+    P2P_TRY(make_folders_beneath(folder.get(), entry.path, !entry.is_file(), data));
+    if (entry.is_file())
+      P2P_TRY(
+          open_beneath(folder.get(), entry.path, O_WRONLY | O_CREAT | O_TRUNC, DEFFILEMODE, data));
+  }
+  return {};
+}
+
 Status CopyStage::download(copy::Coordinator::Plan& plan) {
   copy::SeedJob& seed = plan.seeds.front();
   seed.path = how_.output;
   FetchOptions how = how_;
-  how.unwanted_objects = [&](const ObjectList& all) { return choose_objects(all, plan); };
+  bool needs_no_data = false;
+  how.unwanted_objects = [&](const ObjectList& all, const Bitfield& held) -> Result<Bitfield> {
+    P2P_ASSIGN(Bitfield unwanted, choose_objects(all, plan));
+    seed.name = all.manifest->name;
+    seed.tree.archive = false;
+    needs_no_data = (unwanted |= held) != held;
+    for (ChunkIndex i = unwanted.next_clear(0); i < unwanted.size(); i = unwanted.next_clear(i + 1))
+      needs_no_data &= all.manifest->entries[i].size_bytes == 0;
+    if (needs_no_data) return usage_error("no object is to be downloaded");
+    return unwanted;
+  };
+  Manifest content;
   how.on_open = [&](const Manifest& manifest) {
+    content = manifest;
     seed.name = manifest.name;
     seed.tree.archive = manifest.archive.has_value();
     seed.link_excludes = manifest.excludes;
   };
 
-  // With this umask and a setgid folder, the modes of the download show the content's marks.
-  chmod(folder_.c_str(), S_IRWXU | S_ISGID);
+  // With this umask, only the content's private files are closed to others.
   const mode_t own_umask = umask(S_IWGRP | S_IWOTH);
   const auto fetched = fetch(how);
+  Status staged =
+      fetched || needs_no_data ? show_group_marks(content, how_.output) : fetched.error();
+  if (staged && objects_.manifest && objects_.manifest->root == Manifest::Root::kFolder)
+    staged = keep_only_staged();
   umask(own_umask);
-  if (!fetched && fetched.error().code == ErrorCode::kDiskFull)
-    return fetched.error().reworded(
-        fetched.error().message,
-        ". cp downloads to this host first; set TMPDIR to a folder on a larger disk");
-  P2P_TRY(fetched);
 
-  // An earlier run may have left other versions of them.
-  for (const std::string& path : unwanted_paths_) P2P_TRY(remove_staged(how_.output, path));
+  if (!staged && staged.error().code == ErrorCode::kDiskFull)
+    return staged.error().reworded(
+        staged.error().message,
+        ". cp downloads to this host first; set TMPDIR to a folder on a larger disk");
   attach_list(plan, copy::ListedSource::Step::kCopy);
-  return {};
+  return staged;
 }
 
 std::optional<std::uint64_t> CopyStage::listed_bytes() const {

@@ -37,15 +37,15 @@ class CopyStage {
       : folder_(std::move(folder)), lock_(std::move(lock)), how_(std::move(how)) {}
 
   Result<Bitfield> choose_objects(const ObjectList& all, const copy::Coordinator::Plan& plan);
+  Status keep_only_staged() const;
   bool attach_list(copy::Coordinator::Plan& plan, copy::ListedSource::Step step) const;
 
   std::filesystem::path folder_;
   Fd lock_;
   FetchOptions how_;
-  ObjectList objects_;                       // the latest list, without excluded objects
-  std::map<std::string, Digest> on_hosts_;   // the keys of the objects that no host lacks
-  Bitfield staged_;                          // of objects_
-  std::vector<std::string> unwanted_paths_;  // all other objects, and the excluded ones
+  ObjectList objects_;                      // the latest list, without excluded objects
+  std::map<std::string, Digest> on_hosts_;  // the keys of the objects that no host lacks
+  Bitfield staged_;                         // of objects_
 };
 
 }  // namespace p2p::cli

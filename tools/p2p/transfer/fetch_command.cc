@@ -215,7 +215,8 @@ class FetchRun {
     // An earlier attempt may have failed after its deletions.
     if (handle_->has_retried() && copy && done.updated)
       done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
-    if (job_.request.target) count_unchanged(job_.request.target->placement, done);
+    if (job_.request.target && !options_.unwanted_objects)
+      count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
       print_done(done, options_.pinned_as.value_or(content_));
     } else if (is_verbose()) {
@@ -331,9 +332,8 @@ void skip_objects(engine::UrlSource& url,
                   const decltype(FetchOptions::unwanted_objects)& unwanted) {
   url.compare = [unwanted, compare = url.compare](const ObjectList& objects,
                                                   const std::stop_token& stop) -> Result<Bitfield> {
-    P2P_ASSIGN(Bitfield skipped, unwanted(objects));
     P2P_ASSIGN(const Bitfield held, compare(objects, stop));
-    return skipped |= held;
+    return unwanted(objects, held);
   };
 }
 

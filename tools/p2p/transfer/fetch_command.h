@@ -27,8 +27,10 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
-  // Returns the objects of a URL that are not to be downloaded. Runs on a worker thread.
-  std::function<Result<Bitfield>(const ObjectList&)> unwanted_objects = nullptr;
+  // Gets the objects of a URL that the target has, and returns those that are not to be downloaded.
+  // If that leaves no data, it must fail, unless it adds none. Runs on a worker thread.
+  std::function<Result<Bitfield>(const ObjectList&, const Bitfield& held)> unwanted_objects =
+      nullptr;
   std::optional<ContentId> pinned_as =
       std::nullopt;  // the id to report, if another job has pinned it
   std::function<void(const Manifest&)> on_open = nullptr;
