@@ -243,13 +243,12 @@ class GoodCopies(Jobs):
         for host in "acd":
             self.assertRegex((self.hosts / host / "model/job.log").read_text(), r"\A(1,new\n){60000,}\Z")
 
-    def test_an_empty_or_binary_open_file_fails_a_new_copy_too(self):
-        for host, data in (("a", b""), ("b", bytes(10))):
-            with open(self.checkpoint, "wb", buffering=0) as file:
-                file.write(data)
-                self.assertRegex(self.cp("model", f"{host}:", code=CORRUPT)[host]["message"], "empty or binary.*model/a.ckpt")
-                self.cp("model", f"{host}:excluded", "--exclude", "*.ckpt")
-            self.assert_same(self.source, self.hosts / host / "model")
+    def test_a_binary_open_file_fails_a_new_copy_too(self):
+        with open(self.checkpoint, "wb", buffering=0) as file:
+            file.write(bytes(10))
+            self.assertRegex(self.cp("model", "a:", code=CORRUPT)["a"]["message"], "open for writing, and binary.*model/a.ckpt")
+            self.cp("model", "a:excluded", "--exclude", "*.ckpt")
+        self.assert_same(self.source, self.hosts / "a/model")
 
     def test_a_half_saved_checkpoint_stops_all_deletions(self):
         for flags in (["--update", "--delete"], ["--overwrite"]):
@@ -331,6 +330,51 @@ class GoodCopies(Jobs):
             (self.source / f"link{number}").symlink_to("nowhere")
         self.login("a", "exec 2>/dev/null")  # as if stderr came too late
         self.assertEqual(self.said(f"a:{self.source}", "copy", "-L", code=FAILED).count("skip it with --exclude"), 300)
+
+
+class EditorsAndLocks(Jobs):
+    def test_an_open_swap_file_fails_nothing(self):
+        names = (".train.py.swp", "sub/.token.swo", ".notes.kate-swp")
+        files = [self.enterContext(open(self.source / name, "w+b", buffering=0)) for name in names]
+        for flags in ([], ["--update", "--delete"], ["--overwrite"]):
+            for file in files:
+                os.pwrite(file.fileno(), b"b0VIM 9.0\0" + os.urandom(4086), 0)
+            self.cp("model", "a:", *flags)
+            self.assertEqual(self.process.error_text(), "")
+            self.assert_same(self.source, self.hosts / "a/model")
+            for name in ("old.py", ".old.py.swp"):
+                self.random_file(f"hosts/a/model/{name}", 10)
+
+    def test_a_lock_fails_nothing_if_it_keeps_and_spares_nothing(self):
+        with open(self.source / "job.lock", "wb"), open(self.source / "sub/LOCK", "wb"):
+            for flags in ([], ["--update", "--delete"], ["--overwrite"]):
+                self.cp("model", "a:", *flags)
+                self.assertEqual(self.process.error_text(), "")
+                self.assert_same(self.source, self.hosts / "a/model")
+                self.random_file("hosts/a/model/old.py", 10)
+            self.cp("model/job.lock", "a:", "--update")
+
+    def test_an_empty_open_file_spares_only_its_extension(self):
+        for flags in (["--update", "--delete"], ["--overwrite"]):
+            last = self.random_file("hosts/a/model/step1/1.pt", 10)
+            gone = [self.random_file(f"hosts/{host}/model/old.py", 10) for host in "ab"]
+            with open(self.source / "2.pt", "wb"):
+                results = self.cp("model", "a,b:", *flags, code=CORRUPT)
+            self.assertRegex(results["a"]["message"], r"withheld \d deletion.*\.pt")
+            self.assertEqual((results["b"]["ok"], last.exists(), [path.exists() for path in gone]), (True, True, [False] * 2))
+
+    def test_an_empty_open_file_replaces_no_data_unless_it_is_appended_to(self):
+        self.cp("model", "a:")
+        copy, whole = self.hosts / "a/model/a.ckpt", self.checkpoint.read_bytes()
+        with open(self.checkpoint, "wb"):
+            for arguments in (["model", "a,b:", "--update"], ["model", "a,b:", "--overwrite"], [self.checkpoint, "a,b:model/", "--update"]):
+                results = self.cp(*arguments, code=CORRUPT)
+                self.assertRegex(results["a"]["message"], "kept the earlier copy of (model/)?a.ckpt")
+                self.assertEqual((results["b"]["ok"], copy.read_bytes() == whole), (True, True))
+
+        with open(self.checkpoint, "ab"):
+            self.cp("model", "a:", "--update")
+        self.assertEqual(copy.read_bytes(), b"")
 
 
 class AsIs(Jobs):

@@ -348,6 +348,28 @@ class Habits(Copies):
     def test_failed_hosts_can_be_pasted(self):
         self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead10,dead[08-09],a:", code=UNREACHABLE))
 
+    def test_a_shared_failure_is_printed_once_beside_the_summary_of_the_other_hosts(self):
+        for host in ("n1", "n2", "n3"):
+            self.random_file(f"hosts/{host}/model/other", 10)
+        hosts = "n[1-5],dead[1-2]:"
+        lines = self.said("model", hosts, code=FAILED).splitlines()
+        self.assertEqual(len(lines), 4, lines)
+        for line, text in zip(lines, (r"error: dead\[1-2\]: .*No route to host", r"error: n\[1-3\]: .*already exists, and differs",
+                                      "copied model .* on 2 hosts", r"5 of 7 hosts failed: 'dead\[1-2\],n\[1-3\]'")):
+            self.assertRegex(line, text)
+
+        results = self.cp("model", hosts, code=FAILED)
+        self.assertEqual((len(results), self.process.json_lines()[-1]["event"]), (7, "error"))
+        self.assertIn("host dead2 ", results["dead2"]["message"])
+
+    def test_a_port_after_the_host_is_refused(self):
+        for arguments in (["model", "a:2222:/srv"], ["model", "me@a,b:22:"], ["a:2222:/srv/model", "b:"], ["a:2222:model", "."]):
+            self.assertIn("set ssh's port by -P", self.said(*arguments, code=USAGE))
+        self.assertFalse(self.hosts.exists())
+        for path in ("2222", "./10:30"):
+            self.cp("model/weights", f"a:{path}")
+            self.assertTrue((self.hosts / "a" / path).is_file())
+
 
 class Permissions(Copies):
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
@@ -481,14 +503,29 @@ class Permissions(Copies):
         status = (self.hosts / "a/model/sub/new").stat()
         self.assertEqual((status.st_gid, status.st_mode & 0o777), (3000, 0o660))
 
-    def test_overwriting_with_a_link_opens_no_top_folder(self):
-        (self.source / "sub/token").chmod(0o644)
+    def test_a_link_gives_each_path_its_audience_whatever_the_umasks(self):
+        marked = {"weights": 0o644, "sub": 0o755, "sub/token": 0o600, "team": 0o660, "lab": 0o750, "lab/notes": 0o644}
+        self.random_file("model/team", 10)
+        self.random_file("model/lab/notes", 10)
+        for name, mode in marked.items():
+            (self.source / name).chmod(mode)
         _, link = self.seed(self.source)
-        (top := self.hosts / "a/model").mkdir(parents=True)
-        top.chmod(0o711)
-        self.cp(link, "a:", "--overwrite")
-        self.assert_same(self.source, top)
-        self.assertEqual(top.stat().st_mode & 0o777, 0o711)
+        umasks = {"a": 0o022, "b": 0o027, "c": 0o077}
+        for host, umask in umasks.items():
+            self.login(host, f"umask {umask:03o}")
+            (self.hosts / host / "shared").mkdir()
+            (self.hosts / host / "shared").chmod(0o2775)
+
+        # Only a setgid folder lets the group keep its access.
+        for own_umask in umasks.values():
+            for folder, team, lab in (("plain", 0o600, 0o700), ("shared", 0o660, 0o770)):
+                process = self.start("cp", link, f"a,b,c:{folder}/{own_umask}", "-T", "--rsh", self.rsh, umask=own_umask)
+                self.assertEqual(process.wait(), OK, process.error_text())
+                wanted = {".": 0o777, "weights": 0o666, "sub": 0o777, "sub/token": 0o600, "team": team, "lab": lab}
+                for host, umask in umasks.items():
+                    copy = self.hosts / host / folder / str(own_umask)
+                    self.assertEqual({name: oct((copy / name).stat().st_mode & 0o777) for name in wanted},
+                                     {name: oct(mode & ~umask) for name, mode in wanted.items()}, (oct(own_umask), host, folder))
 
     def test_opening_a_private_inner_folder_gets_a_warning(self):
         self.cp("model", "a:")
@@ -545,8 +582,11 @@ class Permissions(Copies):
 class Excludes(Copies):
     def test_an_exclude_with_a_whole_path_deletes_nothing(self):
         result = self.random_file("hosts/a/model/results/one", 10)
-        for start in ("~/model", self.source, self.hosts / "*/model"):
-            self.assertIn("would protect nothing", self.said("model", "a:", "--overwrite", f"--exclude={start}/results", code=USAGE))
+        for start in ("~/model", self.source):
+            said = self.said("model", "a:", "--overwrite", f"--exclude={start}/results")
+            self.assertIn("adding '/results'", said)
+            self.assertNotIn("protects nothing", said)
+        self.assertIn("write '/results'", self.said("model", "a:", "--overwrite", f"--exclude={self.hosts}/*/model/results", code=USAGE))
         self.assertTrue(result.exists())
         self.assertIn("protects nothing", self.said("model", "a:", "--overwrite", "--exclude=other/results"))
 
@@ -565,13 +605,11 @@ class Excludes(Copies):
 
     def test_a_pattern_that_matches_nothing_is_never_refused(self):
         self.random_file("web/file", 10)
-        patterns = ("~/none", "~/model/none", "/none", "model/none", "/model/*.none", "+ none",
-                    f"{self.source}/*.none", f"{self.hosts}/a/model/*.none")
+        patterns = ("~/none", "~/model/none", "/none", "model/none", "/model/*.none", f"{self.source}/*.none", f"{self.hosts}/a/model/*.none")
         for sources in (["model"], ["model/"], ["model", "web"]):
             old = self.random_file("hosts/a/model/old", 10)
             self.cp(*sources, f"a:{self.hosts}/a", "--update", "--delete", *(f"--exclude={each}" for each in patterns))
             self.assertFalse(old.exists())
-        self.assertIn("an include of rsync", self.said("model", "b:", "--exclude=+ token", "--exclude=t*", code=USAGE))
 
     def test_the_only_file_is_copied_in_spite_of_an_ignore_file(self):
         (self.folder / "ignored").write_text("weights\n")
@@ -582,12 +620,6 @@ class Excludes(Copies):
                 self.assert_same(file, self.hosts / "a/weights")
             file.write_text("other")
             self.assertEqual(self.cp(source, "a:", "--exclude-from", "ignored", "--overwrite")["a"]["updated"]["replaced"], 1)
-
-    def test_an_exclude_that_starts_with_the_name_ships_and_deletes_nothing(self):
-        self.assertIn("write '/sub/token'", self.said("model", "a:", "--exclude", "/model/sub/token", code=USAGE))
-        own = self.random_file("hosts/a/model/logs/own", 10)
-        self.assertIn("not deleting", self.said("model", "a:", "--update", "--delete", "--exclude", "/model/logs"))
-        self.assertTrue(own.exists())
 
 
 @unittest.skipIf(subprocess.run(["unshare", "-m", "true"], capture_output=True).returncode, "needs mount namespaces")

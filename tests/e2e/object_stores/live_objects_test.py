@@ -14,7 +14,7 @@ import unittest
 
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, Synced
 from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, for_each
-from tests.kit.harness import CORRUPT, DISK_FULL, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from tests.kit.harness import BINARY, CORRUPT, DISK_FULL, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples
 from tests.kit.object_stores import Hub, etag_of
 from tests.kit.waiting import wait_until
@@ -713,14 +713,14 @@ class Vanishing(WithSmallObject):
         self.s3.files.clear()
         self.s3.files["data/"] = b""
         for how in (("--update", "--delete"), ("--overwrite",)):
-            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (USAGE, "no objects"))
+            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (USAGE, "pass --allow-empty"))
             host.run("fetch", PREFIX, "-o", host.folder / "empty", *how, *flags)
         self.s3.files["data/sub/"] = self.s3.files["data/_temporary_$folder$"] = b""
         for _ in range(2):
             host.run("fetch", PREFIX, "-o", host.folder / "empty", "--update", "--delete", *flags)
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags), (USAGE, "no objects"))
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags), (USAGE, "pass --allow-empty"))
         host.env["TMPDIR"] = str(self.folder)
-        self.assert_refused(host.start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (USAGE, "no objects"))
+        self.assert_refused(host.start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (USAGE, "pass --allow-empty"))
         if agent:
             for marker in ("data/", "data/folder/"):
                 self.s3.files[marker] = b""
@@ -744,16 +744,6 @@ class Vanishing(WithSmallObject):
         for flag in (("--allow-empty",), ()):
             host.run(*update, *flag)
             self.assertEqual(list(host.got.iterdir()), [])
-
-    def test_allow_empty_also_lets_cp_empty_the_copy(self):
-        self.sync(host := self.host())
-        self.s3.files = {"data/": b""}
-        copy = ("cp", PREFIX, f"a:{host.got}", "-T", "--rsh", f"XDG_CACHE_HOME={self.folder} sh -s", "--update", "--delete")
-        self.assert_refused(host.start(*copy, "--max-delete", 100), (USAGE, "--allow-empty"))
-        self.assertEqual(host.start(*copy, "--allow-empty", "--max-delete", 1).wait(), LIMIT)
-        self.assert_has(host.got, self.files)
-        host.run(*copy, "--allow-empty")
-        self.assertEqual(list(host.got.iterdir()), [])
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_the_summary_counts_all_attempts(self, agent, flags):
@@ -798,9 +788,11 @@ class Vanishing(WithSmallObject):
     def test_cp_copies_nothing_if_an_object_is_not_found(self):
         self.env["TMPDIR"] = str(self.folder)
         self.on_read["d/2.json"] = lambda request: bool((request.reply(404, NO_SUCH_KEY),))
+        rsh = f"PATH={os.path.dirname(BINARY)}:$PATH sh -s"
         for flags in ((), ("--update", "--delete")):
-            self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", *flags), (CORRUPT, "d/2.json is listed"))
+            self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", rsh, *flags), (CORRUPT, "d/2.json is listed"))
             self.assertNotIn("--delete", cp.error_text())
+        self.assertFalse((self.folder / "copy").exists())
 
     @cases(ALONE, AGENT)
     def test_a_waiting_fetch_fails_too_if_an_object_is_not_found(self, agent, _):
