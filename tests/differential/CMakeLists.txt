@@ -8,3 +8,5 @@ endfunction()
 add_differential_test(registries --clients ctr podman skopeo skopeo-tags --seeds 6 12 14 30 31 76 177)
 add_differential_test(hubs --clients hub-curl --seeds 14 30 60 126 178)
 add_differential_test(URLs --clients fetch --seeds 9 12 14 31 37 42)
+
+p2p_python_test("differential: gitignore" gitignore_test.py LABELS differential)
