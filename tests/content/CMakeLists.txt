@@ -3,6 +3,7 @@ p2p_test(
   archive_test.cc
   bitfield_test.cc
   chunk_proofs_test.cc
+  exclude_check_test.cc
   excludes_test.cc
   file_cuts_test.cc
   invite_test.cc

@@ -6,6 +6,7 @@
 
 #include "base/random.h"
 #include "content/file_cuts.h"
+#include "content/group_marks.h"
 #include "content/manifest.h"
 #include "content/name_pattern.h"
 #include "content/private_entries.h"
@@ -17,6 +18,8 @@ using namespace p2p::test;
 
 namespace {
 
+using enum Audience;
+using Marks = std::map<std::string_view, Audience>;
 using Write = std::function<void(MsgpackWriter&)>;
 
 Write number(std::uint64_t value) {
@@ -103,16 +106,18 @@ Manifest every_kind() {
 
 Manifest with_marks_and_excludes() {
   Manifest manifest = every_kind();
-  for (const std::size_t entry : {0, 1, 3}) manifest.entries[entry].is_private = true;
-  manifest.private_folders = {0, 1};
+  for (const std::size_t entry : {0, 3}) manifest.entries[entry].audience = kOwner;
+  manifest.entries[1].audience = kGroup;
+  manifest.private_folders = {{0, kOwner}, {1, kGroup}};
   manifest.excludes = {".env", "!logs/keep"};
   return manifest;
 }
 
-// The good fields in version 5.
-Bytes with_root_of_5(Bytes folders, std::vector<Write> excludes, std::uint64_t kind = 0) {
+// The good fields in version 5, or in version 6, which has the same root.
+Bytes with_root_of_5(Bytes folders, std::vector<Write> excludes, std::uint64_t kind = 0,
+                     std::uint64_t version = 5) {
   Fields fields = good_fields();
-  fields[kVersion].second = number(5);
+  fields[kVersion].second = number(version);
   fields[kRoot].second =
       array({number(1), binary({}), binary(std::move(folders)), array(std::move(excludes))});
   fields[kEntries].second = array({entry(kind, "a/b", number(70'000))});
@@ -162,12 +167,13 @@ Manifest random_plain_manifest(Random& random) {
 
 Manifest random_manifest(Random& random) {
   Manifest manifest = random_plain_manifest(random);
+  const auto random_mark = [&] { return random.chance(0.5) ? kGroup : kOwner; };
   if (random.chance(0.3))
     for (Entry& each : manifest.entries)
-      each.is_private = each.kind != Entry::Kind::kSymlink && random.chance(0.3);
+      if (each.kind != Entry::Kind::kSymlink && random.chance(0.3)) each.audience = random_mark();
   const std::size_t folders = random.chance(0.3) ? parent_folders(manifest).size() : 0;
   for (std::uint32_t i = 0; i < folders; ++i)
-    if (random.chance(0.3)) manifest.private_folders.push_back(i);
+    if (random.chance(0.3)) manifest.private_folders.emplace(i, random_mark());
   while (manifest.root == Manifest::Root::kFolder && random.chance(0.3))
     manifest.excludes.push_back("*" + random_name(random));
   return manifest;
@@ -336,7 +342,7 @@ TEST_CASE("a value of the wrong type is refused, and its field named") {
 }
 
 TEST_CASE("a later version is refused, and the refusal says what to do") {
-  CHECK(says(with(kVersion, number(6)), "version 6 (this p2p reads up to version 5)"));
+  CHECK(says(with(kVersion, number(7)), "version 7 (this p2p reads up to version 6)"));
   CHECK_FALSE(is_read(with(kVersion, number(0))));
   CHECK_FALSE(is_read(with(kVersion, number(UINT64_MAX))));
 }
@@ -365,8 +371,9 @@ TEST_CASE("a name with a backslash takes version 2, and nothing else does") {
 TEST_CASE("private marks and excludes take version 5, and nothing else does") {
   const auto marked = decode_manifest(with_root_of_5({0, 0, 0, 1}, {text("*.log")}, 5));
   REQUIRE(marked.has_value());
-  CHECK(marked->entries == std::vector<Entry>{{Entry::Kind::kExecutable, "a/b", 70'000, "", true}});
-  CHECK(marked_below_top(*marked) == std::vector<std::string_view>{"a", "a/b"});
+  CHECK(marked->entries ==
+        std::vector<Entry>{{Entry::Kind::kExecutable, "a/b", 70'000, "", kOwner}});
+  CHECK(marks_below_top(*marked) == Marks{{"a", kOwner}, {"a/b", kOwner}});
   CHECK(marked->excludes == std::vector<std::string>{"*.log"});
 
   CHECK(is_read(with_root_of_5({}, {}, 4)));
@@ -388,22 +395,116 @@ TEST_CASE("marks and excludes that make no sense are refused") {
   CHECK_FALSE(is_read(with_root_of_5({}, {text("x"), text(std::string(kMaxExcludeBytes, 'x'))})));
 
   Manifest link = every_kind(), single = single_file("a", 1);
-  link.entries.back().is_private = true;
+  link.entries.back().audience = kOwner;
   single.excludes = {"x"};
   CHECK_FALSE(validate_manifest(link).has_value());
   CHECK_FALSE(validate_manifest(single).has_value());
 }
 
+TEST_CASE("group marks are run lengths in a first exclude") {
+  const std::pair<const char*, std::vector<Audience>> rows[] = {
+      {"!/.p2p-group/3", {kGroup, kGroup, kGroup}},
+      {"!/.p2p-group/1", {kGroup, kOwner, kOwner}},
+      {"!/.p2p-group/0-2-1", {kOwner, kOwner, kGroup}},
+      {"!/.p2p-group/0-1-1", {kOwner, kGroup, kOwner}},
+      {"!/.p2p-group/1-1-1", {kGroup, kOwner, kGroup}},
+  };
+  for (const auto& [pattern, marks] : rows) {
+    CAPTURE(pattern);
+    const Bytes bytes = with_root_of_5({0, 0, 0, 0, 0, 0, 0, 1}, {text(pattern), text("x")}, 4);
+    const Manifest manifest = decode_manifest(bytes).value();
+    CHECK(marks == std::vector{mark_of_folder(manifest, 0), mark_of_folder(manifest, 1),
+                               manifest.entries[0].audience});
+    CHECK(manifest.excludes == std::vector<std::string>{"x"});
+    CHECK(encode_manifest(manifest) == bytes);
+  }
+}
+
+TEST_CASE("an exclude that is not the canonical encoding of group marks stays a pattern") {
+  const auto check_patterns = [](const std::vector<std::string>& excludes) {
+    CAPTURE(excludes);
+    std::vector<Write> texts;
+    for (const std::string& each : excludes) texts.push_back(text(each));
+    const Manifest manifest = decode_manifest(with_root_of_5({0, 0, 0, 1}, texts, 4)).value();
+    CHECK(manifest.excludes == excludes);
+    CHECK(marks_below_top(manifest) == Marks{{"a", kOwner}, {"a/b", kOwner}});
+  };
+  for (const std::string runs : {"", "0", "3", "1-1", "0-2", "1-0-1", "0-0-2", "1-1-1", "01", "+1",
+                                 " 1", "1-", "-1", "x", "4294967297"})
+    check_patterns({"!/.p2p-group/" + runs});
+  check_patterns({"/.p2p-group/1"});
+  check_patterns({"x", "!/.p2p-group/1"});
+}
+
+TEST_CASE("group marks take version 6 only if they do not fit version 5") {
+  const auto version_read = [](const Manifest& manifest) {
+    const auto decoded = decode_manifest(encode_manifest(manifest));
+    REQUIRE(decoded.has_value());
+    CHECK((*decoded == manifest));
+    return version_of(*decoded);
+  };
+
+  Manifest single = single_file("a", 1);
+  single.entries[0].audience = kOwner;
+  CHECK(version_read(single) == 5);
+  single.entries[0].audience = kGroup;
+  CHECK(version_read(single) == 6);
+
+  Manifest folder = folder_of({file("a", 1)});
+  folder.entries[0].audience = kGroup;
+  folder.excludes.assign(kMaxExcludes - 1, "x");
+  CHECK(version_read(folder) == 5);
+  folder.excludes.emplace_back("x");
+  CHECK(version_read(folder) == 6);
+  folder.excludes.assign(kMaxExcludeBytes / 1024, std::string(1024, 'x'));
+  CHECK(version_read(folder) == 6);
+
+  // Each run takes two bytes of the pattern, which has at most kMaxPathBytes after its "!/".
+  for (const auto& [runs, version] : {std::pair(2043, 5U), {2045, 6U}}) {
+    Manifest mixed = folder_of({});
+    for (int i = 0; i < runs; ++i)
+      mixed.entries.push_back(
+          {.path = std::to_string(10'000 + i), .audience = i % 2 == 0 ? kGroup : kOwner});
+    CHECK(version_read(mixed) == version);
+  }
+
+  CHECK(says(with_root_of_5({}, {text("!/.p2p-group/1")}, 4, 6), "canonical"));
+  CHECK(says(with_root_of_5({}, {}, 4, 6), "canonical"));
+}
+
+TEST_CASE("a reader without group marks finds the owner's marks, and the same excluded paths") {
+  Random random(82);
+  int checked = 0;
+  for (int round = 0; round < 200; ++round) {
+    CAPTURE(round);
+    const Manifest manifest = random_manifest(random);
+    const std::string marks = encode_group_marks(manifest);
+    if (marks.empty() || version_of(manifest) != 5) continue;
+    ++checked;
+
+    Manifest older = manifest;
+    set_all_marks(older, kOwner);
+    older.excludes.insert(older.excludes.begin(), marks);
+    REQUIRE(validate_manifest(older).has_value());
+    REQUIRE(encode_manifest(older) == encode_manifest(manifest));
+
+    const std::string path = marks.substr(2);
+    REQUIRE(parse_excludes(older.excludes)->match(path, false) ==
+            parse_excludes(manifest.excludes)->match(path, false));
+  }
+  CHECK(checked > 20);
+}
+
 TEST_CASE("an entry is private by its own mark, or by that of a folder above it") {
   Manifest manifest = folder_of({file("a", 1), file("b/c/d", 1), file("b.txt", 1), file("e", 1)});
   std::ranges::sort(manifest.entries, {}, &Entry::path);
-  manifest.entries[0].is_private = true;
-  manifest.private_folders = {1};
+  manifest.entries[0].audience = GENERATE(kGroup, kOwner);
+  manifest.private_folders = {{1, manifest.entries[0].audience}};
   CHECK(private_entries(manifest) == std::vector{true, false, true, false});
   CHECK(is_in_private_subfolder(manifest, "b/c"));
   CHECK_FALSE(is_in_private_subfolder(manifest, "b"));
 
-  set_private_top(manifest, true);
+  set_top_mark(manifest, kGroup);
   CHECK(private_entries(manifest) == std::vector(4, true));
   CHECK_FALSE(is_in_private_subfolder(manifest, "e"));
 }

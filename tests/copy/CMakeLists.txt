@@ -1,1 +1,1 @@
-p2p_test(copy coordinator_test.cc copy_target_test.cc executable_test.cc folder_level_test.cc host_list_test.cc live_source_test.cc login_queue_test.cc round_tracker_test.cc rsync_patterns_test.cc target_choice_test.cc target_decision_test.cc)
+p2p_test(copy coordinator_test.cc copy_target_test.cc executable_test.cc folder_level_test.cc host_list_test.cc live_source_test.cc login_queue_test.cc messages_test.cc round_tracker_test.cc several_sources_test.cc target_choice_test.cc target_decision_test.cc)

@@ -4,6 +4,7 @@
 #include <deque>
 #include <map>
 
+#include "absl/strings/escaping.h"
 #include "base/random.h"
 
 using namespace p2p;
@@ -165,4 +166,51 @@ TEST_CASE("frames are read as written, however they are cut") {
       Frame{Frame::Type::kData, 0, std::string(kMaxFramePayloadBytes + 1, 'x')}.encode().substr(
           0, 20));
   CHECK_FALSE(reader.next());
+}
+
+TEST_CASE("a host gets the whole list of objects before its job") {
+  Random random(3);
+  Bytes objects(kMaxFramePayloadBytes / 4 + 1);
+  for (std::size_t at = 0; at < objects.size(); at += 999)
+    objects[at] = static_cast<std::uint8_t>(random.next());
+
+  std::string received;
+  std::size_t received_before_job = 0;
+  const auto send = [&](std::size_t to, const Frame& frame) {
+    CHECK(frame.payload.size() <= kMaxFramePayloadBytes);
+    CHECK(dispatch<Objects>(frame, [&](const Objects& message) {
+      std::string bytes;
+      CHECK((to == 1 && absl::Base64Unescape(message.data, &bytes)));
+      received += bytes;
+    }));
+    CHECK(
+        dispatch<FetchJob>(frame, [&](const FetchJob&) { received_before_job = received.size(); }));
+  };
+  const auto ignore = [](const auto&...) {};
+  Coordinator core({{"", "h"}, {{}}, {}, 30s, {}, std::make_shared<Bytes>(objects)},
+                   {ignore, ignore, send, ignore, ignore, ignore}, {});
+  core.on_timeout({});
+  core.on_ready(0, {});
+  core.on_frame(0, frame_of(Seeding{.name = "name"}), {});
+  core.on_timeout({});
+  core.on_ready(1, {});
+
+  CHECK((received == text_of(objects)));
+  CHECK(received_before_job == objects.size());
+}
+
+TEST_CASE("no host gets a job from a source that has ignored --gitignore") {
+  const bool has_obeyed = GENERATE(false, true);
+  bool has_job = false;
+  const auto send = [&](std::size_t to, const Frame&) { has_job |= to == 1; };
+  const auto ignore = [](const auto&...) {};
+  Coordinator core({{"s", "h"}, {{.gitignore = true}}, {}, 30s},
+                   {ignore, ignore, send, ignore, ignore, ignore}, {});
+  core.on_timeout({});
+  core.on_ready(0, {});
+  core.on_ready(1, {});
+  core.on_frame(0, frame_of(Seeding{.name = "name", .gitignore = has_obeyed}), {});
+
+  CHECK(has_job == has_obeyed);
+  CHECK(core.is_finished() == !has_obeyed);
 }

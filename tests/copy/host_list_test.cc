@@ -43,6 +43,20 @@ TEST_CASE("a destination is split at its first colon outside of brackets") {
   CHECK_FALSE(split_remote_path("./a:b"));
 }
 
+TEST_CASE("a port between the host and the path is refused") {
+  for (const char* text : {"a:2222:/srv", "u@a:22:", "a[1-2]:22:app", "[::1]:22:/srv"}) {
+    CAPTURE(text);
+    const Status checked = check_no_port(split_remote_path(text).value());
+    REQUIRE_FALSE(checked);
+    CHECK_THAT(checked.error().message, Catch::Contains("by -P"));
+  }
+  for (const char* text :
+       {"a:", "a:2222", "a:2222/x:y", "a:./22:x", "a:22x:y", "a::x", "a:/22:x"}) {
+    CAPTURE(text);
+    CHECK(check_no_port(split_remote_path(text).value()));
+  }
+}
+
 TEST_CASE("no text gives a host that a shell or ssh would interpret") {
   Random random(1);
   constexpr std::string_view kSigns = "ab019[],-@:# \n=$'";

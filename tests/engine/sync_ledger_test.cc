@@ -2,8 +2,6 @@
 
 #include <catch2/catch.hpp>
 
-#include "storage/update/sync_rule.h"
-
 namespace p2p::engine::sync_ledger_test {
 namespace {
 
@@ -147,19 +145,6 @@ TEST_CASE("one object that stays listed fails a sync, as do too many deleted one
   CHECK(std::holds_alternative<Ledger::Confirm>(ledger.next()));
   ledger.on_confirmed(stays_listed ? paths : std::set<std::string>());
   CHECK(std::holds_alternative<Ledger::Commit>(ledger.next()) == commits);
-}
-
-TEST_CASE("no target loses a file to an empty prefix without --allow-empty") {
-  using enum SyncSituation::Target;
-  for (const auto target : {kPassedOn, kOverwritten, kOther})
-    for (unsigned bits = 0; bits < 8; ++bits) {
-      const auto bit = [&](int number) { return (bits >> number & 1) != 0; };
-      const SyncSituation now{target, bit(0), bit(1), bit(2)};
-      const SyncVerdict verdict = sync_verdict_for(now);
-      const bool empties = !now.has_data && (target != kOther || now.would_delete_files);
-      const bool is_safe = !empties || now.allows_empty;
-      CHECK((verdict == SyncVerdict::kCommit) == is_safe);
-    }
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// A list of hosts gives plain names, and no output of a host crashes `p2p cp`.
+// A list of hosts gives plain names, and no message crashes `p2p cp` or a host.
 #include <cstddef>
 #include <cstdint>
 #include <sstream>
@@ -6,7 +6,7 @@
 #include "copy/coordinator.h"
 #include "copy/executable.h"
 #include "copy/host_list.h"
-#include "copy/rsync_patterns.h"
+#include "copy/several_sources.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text = p2p::text_of(p2p::ByteView(data, size));
@@ -20,8 +20,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   for (const std::string& stray :
        p2p::copy::stray_patterns({std::string(text)}, {"name", "other/"}, "dir/"))
     (void)p2p::copy::stray_meaning(stray, "name", true);
-  (void)p2p::copy::rsync_includes({std::string(text)});
-  (void)p2p::copy::rsync_readings({std::string(text)}, "name");
+  if (const auto remote = p2p::copy::split_remote_path(text))
+    (void)p2p::copy::check_no_port(*remote);
+  (void)p2p::copy::dispatch<p2p::copy::SeedJob, p2p::copy::Objects, p2p::copy::FetchJob,
+                            p2p::copy::Done>(
+      {p2p::copy::Frame::Type::kMessage, 0, std::string(text)}, [](const auto& message) {
+        const nlohmann::json json = message;
+        P2P_CHECK(json == nlohmann::json(json.get<std::decay_t<decltype(message)>>()));
+      });
   std::istringstream file{std::string(text)};
   if (const auto found = p2p::copy::read_executable(file)) P2P_CHECK(found->bytes.size() <= size);
   for (const std::size_t sender : {0, 1}) {

@@ -4,6 +4,7 @@
 #include <cstdint>
 
 #include "base/check.h"
+#include "content/group_marks.h"
 #include "content/manifest.h"
 #include "content/private_entries.h"
 
@@ -24,6 +25,13 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   P2P_CHECK(first.empty() == second.empty());
   P2P_CHECK(p2p::private_entries(*manifest).size() == manifest->entries.size());
   P2P_CHECK(p2p::has_private_marks(*manifest) ==
-            (p2p::has_private_top(*manifest) || !p2p::marked_below_top(*manifest).empty()));
+            (p2p::has_private_top(*manifest) || !p2p::marks_below_top(*manifest).empty()));
+
+  const std::string groups = p2p::encode_group_marks(*manifest);
+  P2P_CHECK(!groups.empty() || p2p::version_of(*manifest) <= 5);
+  p2p::Manifest again = *manifest;
+  p2p::set_all_marks(again, p2p::Audience::kOwner);
+  P2P_CHECK(p2p::apply_group_marks(groups, again) == !groups.empty());
+  P2P_CHECK(again == *manifest);
   return 0;
 }

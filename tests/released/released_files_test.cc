@@ -11,6 +11,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "content/invite.h"
+#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
 #include "engine/cache/catalog.h"
@@ -142,12 +143,12 @@ TEST_CASE("a manifest of version 5 is read, and has the same encoding") {
   CHECK(version_of(*manifest) == 5);
   CHECK(std::ranges::equal(encode_manifest(*manifest), bytes_of(encoded)));
 
-  std::map<std::string, bool> is_private;
-  for (const Entry& entry : manifest->entries) is_private[entry.path] = entry.is_private;
-  CHECK(is_private ==
-        std::map<std::string, bool>{{".env", true}, {"keys/host", true}, {"notes.txt", false}});
-  REQUIRE(manifest->private_folders.size() == 1);
-  CHECK(parent_folders(*manifest).at(manifest->private_folders[0]) == "keys");
+  constexpr Audience kOwner = Audience::kOwner;
+  CHECK(marks_below_top(*manifest) == std::map<std::string_view, Audience>{{".env", kOwner},
+                                                                           {"keys", kOwner},
+                                                                           {"keys/host", kOwner}});
+  CHECK(manifest->private_folders.size() == 1);
+  CHECK(manifest->entries.size() == 3);
   CHECK(manifest->excludes == std::vector<std::string>{"*.log"});
 }
 

@@ -3,7 +3,9 @@ p2p_test(
   ../support/child.cc
   ../support/failing_stats.cc
   ../support/failing_syncs.cc
+  access_rule_test.cc
   changing_file_test.cc
+  deletion_rule_test.cc
   file_evidence_test.cc hard_links_test.cc place_records_test.cc file_set_test.cc
   file_source_test.cc
   sync_set_test.cc
@@ -17,6 +19,7 @@ p2p_test(
   repeats_test.cc
   reuse_test.cc
   scan_test.cc
+  source_excludes_test.cc
   store_archive_test.cc
   store_blob_test.cc
   store_crash_test.cc

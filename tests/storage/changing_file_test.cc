@@ -16,8 +16,8 @@ TEST_CASE("the trust in a changing file follows from its writer and its first by
   const VisibleWriter plain, appender{.appends = true}, errors{.is_stderr = true};
   const VersionTrust whole, log{.warning = Warning::kIfShorter},
       guarded{kSize, Warning::kHalfSaved},
-      exported{kSize, Warning::kHalfSaved, Spares::kAll, VersionTrust::Writing::kText},
-      saved{kSize, Warning::kHalfSaved, Spares::kAll, VersionTrust::Writing::kEmptyOrBinary};
+      exported{kSize, Warning::kHalfSaved, Spares::kAll, VersionTrust::Writing::kEmptyOrText},
+      saved{kSize, Warning::kHalfSaved, Spares::kAll, VersionTrust::Writing::kBinary};
 
   const std::vector<std::tuple<const char*, ChangingFile, VersionTrust>> table = {
       {"no writer", {kNone, kBinary, kSize}, whole},
@@ -28,7 +28,13 @@ TEST_CASE("the trust in a changing file follows from its writer and its first by
       {"a late clock", {kGrowing, kText, kSize, plain, 1h}, exported},
       {"a checkpoint", {kOpen, kBinary, kSize, plain}, saved},
       {"an idle database", {kOpen, kBinary, kSize, plain, kIdleWriterTime}, whole},
-      {"a truncated file", {kOpen, "", 0, plain}, {0, saved.warning, saved.spares, saved.writing}},
+      {"a lock, or a truncated file",
+       {kOpen, "", 0, plain},
+       {0, Warning::kNone, Spares::kItsExtension, exported.writing}},
+      {"an idle lock", {kOpen, "", 0, plain, kIdleWriterTime}, whole},
+      {"an empty stderr",
+       {kOpen, "", 0, errors},
+       {0, Warning::kNone, Spares::kNothing, exported.writing}},
       {"stderr",
        {kGrowing, kText, kSize, errors},
        {std::nullopt, Warning::kIfShorter, Spares::kNothing, exported.writing}},
@@ -48,6 +54,23 @@ TEST_CASE("the trust in a changing file follows from its writer and its first by
   for (const auto& [what, file, trust] : table) {
     INFO(what);
     CHECK((judge_changing_file(file) == trust));
+  }
+}
+
+TEST_CASE("an editor's swap file has no writer") {
+  const auto is_trusted = [](std::string_view name) {
+    return judge_changing_file(
+               {ChangingFile::Activity::kGrowing, "b0VIM", 4096, VisibleWriter(), {}, name}) ==
+           VersionTrust();
+  };
+  for (const char* name : {".a.swp", ".a.py.swo", ".a.swa", ".swp", ".a.kate-swp"}) {
+    CAPTURE(name);
+    CHECK(is_trusted(name));
+  }
+  for (const char* name :
+       {"a.swp", ".a.swq", ".a.sw", ".aswp", ".a.swp.pt", "a.kate-swp", ".", ""}) {
+    CAPTURE(name);
+    CHECK_FALSE(is_trusted(name));
   }
 }
 

@@ -391,10 +391,12 @@ TEST_CASE("an update refuses what would lose data by a likely mistake") {
   const Sample sample = sample_of(make_tree(temp / "source"));
   write_file(temp / "app/logs/today", "kept");
   StoreOptions options = updating(true);
-  for (const std::string& pattern : {std::string("app/logs"), (temp / "app/logs").string()}) {
-    options.part = PartPatterns{{}, {pattern}};
-    CHECK(contains(error_of(place(sample, temp / "app", options)).message, "write '/logs'"));
-  }
+  options.part = PartPatterns{{}, {temp / "app/logs"}};
+  CHECK(contains(error_of(place(sample, temp / "app", options)).message, "write '/logs'"));
+
+  // This pattern may be meant as it is written, so its other reading is only spared.
+  options.part = PartPatterns{{}, {"app/logs"}};
+  must_place(sample, temp / "app", options);
   CHECK(is_there(temp / "app/logs/today"));
 
   const fs::path release = temp / "releases" / std::string(64, 'a');

@@ -130,8 +130,9 @@ TEST_CASE("private files and folders are marked, opened or refused") {
   };
 
   const Manifest kept = walk(PrivateEntries::kKeep)->manifest;
-  CHECK(marked_below_top(kept) == std::vector<std::string_view>{"keys", "keys/id"});
-  CHECK(has_private_top(kept));
+  using Marks = std::map<std::string_view, Audience>;
+  CHECK(marks_below_top(kept) == Marks{{"keys", Audience::kGroup}, {"keys/id", Audience::kGroup}});
+  CHECK(mark_of_folder(kept, 0) == Audience::kOwner);
   CHECK(version_of(walk(PrivateEntries::kOpen)->manifest) == 1);
   CHECK(contains(walk(PrivateEntries::kRefuse).error().message, "(keys, keys/id)"));
   CHECK(version_of(walk(PrivateEntries::kRefuse, {"keys"})->manifest) == 1);
