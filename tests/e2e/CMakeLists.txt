@@ -77,6 +77,8 @@ set(short content "swarm Swarms" "swarm Resume" "swarm Liars" exit_code url keys
 
 # For `./dev test all`. Each playbook costs seconds of CPU time; CI tests the same rules through deploy.sh.
 set(extended "script_flags Versions" "script_flags Builds" "script_flags Rollbacks" "script_flags SharedPaths")
+# Each of these routes combines two that CI runs.
+list(APPEND extended "rules FetchArchive" "rules CpLink")
 
 # `tests` is a file or MODULE.CLASS. By their cost they start before the short tests.
 function(add_e2e_test name tests)

@@ -7,7 +7,8 @@ from tests.e2e.folders.situations import TOP, Situation, Trait, changes_nothing,
 from tests.kit.harness import DISK_FULL, EXISTS, LIMIT, USAGE
 from tests.kit.hosts import MIB
 
-LINK, ARCHIVE, BUCKET, PUBLISHED, RELEASE = Trait.LINK, Trait.ARCHIVE, Trait.BUCKET, Trait.PUBLISHED, Trait.RELEASE
+LINK, ARCHIVE, BUCKET, EXCEPT = Trait.LINK, Trait.ARCHIVE, Trait.BUCKET, Trait.EXCEPT
+PUBLISHED, RELEASE = Trait.PUBLISHED, Trait.RELEASE
 UPDATE, MIRROR, MAKE_ROOM = "--update", "--update --delete", "--update --delete-before"
 
 
@@ -56,7 +57,8 @@ INCLUDES = (
     Situation("an include of rsync is an error", APP, None, "", refused(USAGE, r"list\b.*\b3\b"), **listed("# rules", ".env", "+ nothing")),
     Situation("an unusable line is an error", APP, SITE, MIRROR, refused(USAGE, r"list\b.*\b2\b"), **listed("uploads", "../app/.env")),
     Situation("a list with commas is refused", APP, SITE, MIRROR, refused(USAGE, r"\.env,uploads", "repeat"), sent_with=exclude(".env,uploads")),
-    Situation("a list in braces is refused without --delete", APP, None, "", refused(USAGE, "repeat"), sent_with=exclude("{.env,uploads}")),
+    Situation("a list in braces is refused without --delete", APP, None, "", refused(USAGE, "repeat"), {EXCEPT: gives(APP, "warning")},
+              sent_with=exclude("{.env,uploads}")),
     Situation("a comma in a name is no list", CODE | {"a,b": "x", "main.py,v": "x"}, None, "", gives(CODE), sent_with=exclude("a,b", "*,v")),
     Situation("a pattern that begins with the folder's name is refused", APP, SITE, UPDATE, refused(USAGE, r"'/\.env'"),
               sent_with=exclude("app/.env")),
@@ -98,9 +100,10 @@ DELETES = (
     Situation("an empty source deletes nothing", {}, OLD, MIRROR, EMPTY),
     Situation("an empty source overwrites nothing", {}, OLD, "--overwrite", EMPTY),
     Situation("a source of empty folders deletes nothing first", {"mnt/disk": folder()}, OLD, MAKE_ROOM, EMPTY),
-    Situation("a source whose files are all excluded deletes nothing", {"a.log": "log"}, OLD, MIRROR, EMPTY, {BUCKET: refused(USAGE)},
+    Situation("a source whose files are all excluded deletes nothing", {"a.log": "log"}, OLD, MIRROR, EMPTY, {EXCEPT: refused(USAGE, "select nothing")},
               sent_with=exclude("*.log")),
-    Situation("--allow-empty empties a copy, but for its excluded files", {}, SITE, f"{MIRROR} --allow-empty", gives(OWN), sent_with=BOTH),
+    Situation("--allow-empty empties a copy, but for its excluded files", {}, SITE, f"{MIRROR} --allow-empty", gives(OWN),
+              {EXCEPT: refused(USAGE, "select nothing")}, sent_with=BOTH),
     Situation("--allow-empty with --overwrite", {}, OLD, "--overwrite --allow-empty", gives({})),
     Situation("an empty source that would delete no file is no error", {}, OWN, MIRROR, changes_nothing(), {BUCKET: refused(USAGE)},
               sent_with=BOTH),
@@ -134,7 +137,7 @@ DELETES = (
 SERVICE, TEAM = (4001, 4001), 4100
 MEMBER, COLLEAGUE = (4001, TEAM), (4002, TEAM)
 OPEN = ("--private", "open")
-STOPS = refused(EXISTS, "weights", "--private keep", "--private open")
+STOPS = refused(EXISTS, "weights", "--private keep", "--private open", may_keep_download=True)
 
 AUDIENCES = {"all": "a", "group": file("g", 0o640), "owner": file("o", 0o600), "run": file("r", 0o700), "keys": folder(0o700), "keys/id": "k",
              "team": folder(0o750), "team/notes": "n"}

@@ -10,13 +10,14 @@ import subprocess
 import unittest
 
 from tests.e2e.folders import situations
-from tests.e2e.folders.rules_table import ARCHIVE, BUCKET, LINK, PUBLISHED, RELEASE, TABLE
+from tests.e2e.folders.rules_table import ARCHIVE, BUCKET, EXCEPT, LINK, PUBLISHED, RELEASE, TABLE
 from tests.e2e.folders.situations import TOP, Situation, Trait
 from tests.kit.harness import OK
 from tests.kit.hosts import Host, Hosts
 from tests.kit.object_stores import S3
 from tests.kit.waiting import wait_until
 
+PARTIAL = ".p2p-update.p2p-partial"
 # The host gets a uname for whose answer there is no upload, so it runs the p2p in its PATH.
 RSH = """#!/bin/sh
 shift
@@ -132,7 +133,10 @@ class Route:
         self.assertEqual(code, outcome.code, said)
         owner = situation.user[:2] if situation.user else (os.geteuid(), os.getegid())
         wanted = before if outcome.tree is None else situations.describe(outcome.tree, situation.name, owner)
-        self.assertEqual(situations.read(trial.target), wanted, said)
+        found = situations.read(trial.target)
+        if outcome.may_keep_download and found.get(PARTIAL, "").startswith("700 "):
+            found = {name: line for name, line in found.items() if not name.startswith(PARTIAL)}
+        self.assertEqual(found, wanted, said)
         for pattern in outcome.says:
             self.assertRegex(said, pattern)
         if outcome.never_says:
@@ -322,8 +326,7 @@ class FromBucket:
 
 
 class FetchPrefix(FromBucket, Route, Hosts):
-    """Its only excludes are those of --except."""
-    traits = BUCKET
+    traits = BUCKET | EXCEPT
 
     def can_meet(self, situation):
         has_other_excludes = situation.configured or {"--exclude-from", "--gitignore"} & set(situation.sent_with)

@@ -22,6 +22,7 @@ class Trait(enum.Flag):
     LINK = enum.auto()  # one command makes a link, and another receives it
     ARCHIVE = enum.auto()  # the modes are those of the source
     BUCKET = enum.auto()  # the source has neither modes nor empty folders
+    EXCEPT = enum.auto()  # nothing reads the source as a whole, so the excludes are those of `fetch --except`
     PUBLISHED = enum.auto()
     RELEASE = enum.auto()  # each version is a new copy
 
@@ -99,6 +100,7 @@ class Outcome:
     code: int = OK
     says: tuple[str, ...] = ()  # patterns for the messages of both sides
     never_says: str | None = None
+    may_keep_download: bool = False  # in a hidden folder that only the user can enter
 
 
 def gives(tree, *says, never_says=None):
@@ -109,8 +111,8 @@ def changes_nothing(*says):
     return Outcome(None, OK, says)
 
 
-def refused(code, *says):
-    return Outcome(None, code, says)
+def refused(code, *says, may_keep_download=False):
+    return Outcome(None, code, says, may_keep_download=may_keep_download)
 
 
 @dataclasses.dataclass(frozen=True)

@@ -45,7 +45,8 @@ class TreeUpdates:
         for deletes in (False, True):
             tree.mutate(replaces_folders=deletes)
             source, link = self.serve(tree, f"{seed}-{deletes}", dice.choice(cuts))
-            update = ("fetch", link, "-o", target, *self.flags, "--update", *(("--delete",) if deletes else ()))
+            update = ("fetch", link, "-o", target, *self.flags, "--update", *(("--delete",) if deletes else ()),
+                      *(() if self.is_archive else ("--private", "keep")))
             before = snapshot(target)
             self.host.run(*update, "--dry-run")
             self.assertEqual(identities(snapshot(target)), identities(before), "--dry-run has changed something")

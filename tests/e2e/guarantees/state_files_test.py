@@ -61,6 +61,7 @@ FILES = [File(*each) for each in (  # `row` is how its row in docs/formats.md be
     ("secret and port of a seed", "Seed", "state/p2p/seeds/*.json", STATE),
     ("hash cache", "Seed", "state/p2p/hashes/*.hashes", DERIVED),
     ("manifest of an update", "Update", "state/p2p/hashes/*.manifest", DERIVED),
+    ("manifest of an update", "Update", "state/p2p/hashes/*.copy", DERIVED),
     ("selection record", "Part", ".got.p2p-part", STATE),
     ("partial folder", "Resume", ".got.p2p-partial/content", STATE),
     ("journal", "Resume", ".got.p2p-partial/journal", DERIVED),
@@ -364,7 +365,7 @@ class Update(Fetches, Setting):
     def setUp(self):
         super().setUp()
         self.source = self.random_folder("large", MIB)
-        self.link = self.serve_link(self.source)[1]
+        self.link = self._serve(("seed", self.source, "--exclude", "*.log"), None)[1]
         shutil.copytree(self.older_version(self.source), self.machine.got)
         self.use()
 
