@@ -25,6 +25,7 @@
 #include "storage/download/place.h"
 #include "storage/files/copy_chunks.h"
 #include "storage/files/file_set.h"
+#include "storage/update/update.h"
 
 namespace p2p::client {
 namespace {
@@ -250,7 +251,8 @@ Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchPr
   const Result<CopyMode> mode = fill_target(usable, *store, stop);
   if (!mode) {
     (void)store->discard();  // the next copy starts over anyway
-    return mode.error();
+    const UpdatePlan* const plan = store->update();
+    return plan != nullptr ? with_deletion_advice(*plan, mode.error()) : mode.error();
   }
   P2P_TRY(store->commit());
   report_placed(*store, job.target, progress);

@@ -263,7 +263,9 @@ EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
                                const std::filesystem::path& agent_store,
                                const ConnectTarget& connect, const std::stop_token& stop) {
   const auto place = place_of(job.target.output, *job.manifest);
-  const bool may_be_updated = job.target.overwrite && !job.manifest->excludes.empty();
+  const bool may_be_updated =
+      job.target.overwrite && (!job.manifest->excludes.empty() || !job.part.except.empty() ||
+                               job.target.placement.url_copy);
   if (!place || may_be_updated || Store::is_updated(*place, job.target.placement)) return {};
   const auto folder = is_mount_point(AT_FDCWD, *place) ? *place : place->parent_path() / ".";
   if (!has_ample_space(folder, job.manifest->layout().total_bytes) ||

@@ -121,7 +121,10 @@ Result<std::vector<DoubtfulExclude>> doubts_about(const std::vector<std::string>
   for (const std::string& pattern : patterns) {
     if (pattern.empty() || is_negated(pattern)) continue;
     const std::string quoted = "the exclude '" + pattern + "'";
-    if (auto doubt = doubt_about_start(pattern, top)) doubts.push_back(*std::move(doubt));
+    // The .gitignore of a folder named data often has "data/*" and "!data/README".
+    auto doubt = doubt_about_start(pattern, top);
+    if (doubt && (may_be_rsync || doubt->meant.find_first_not_of("/*") != std::string::npos))
+      doubts.push_back(*std::move(doubt));
 
     for (std::string& each : listed_patterns(pattern))
       doubts.push_back({std::move(each),
@@ -186,6 +189,26 @@ std::vector<std::string> ExcludeCheck::meant_paths() const {
     if (doubt.about.kind == DoubtfulExclude::Kind::kPath && !doubt.is_excused)
       paths.push_back(doubt.about.meant);
   return paths;
+}
+
+Status check_excludes(const std::vector<std::string>& patterns, const ExcludeTop& top,
+                      const Manifest& content) {
+  P2P_ASSIGN(auto doubts, doubts_about(patterns, top));
+  std::erase_if(doubts,
+                [](const auto& each) { return each.kind == DoubtfulExclude::Kind::kRsync; });
+  if (doubts.empty() || content.root == Manifest::Root::kFile) return {};
+
+  ExcludeCheck check(doubts);
+  P2P_ASSIGN(NamePatterns excludes, NamePatterns::parse(patterns));
+  const auto add = [&](std::string_view path, bool is_folder) {
+    if (path.empty() || excludes.match(path, is_folder)) return check.add_harmless(path, is_folder);
+    check.add(path, is_folder, true);
+  };
+  for (const std::string_view folder : parent_folders(content, true)) add(folder, true);
+  for (const Entry& entry : content.entries)
+    add(entry.path, entry.kind == Entry::Kind::kEmptyFolder);
+  P2P_TRY(check.verdict(content.name + "/"));
+  return {};
 }
 
 }  // namespace p2p

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "content/manifest.h"
 #include "content/name_pattern.h"
 
 namespace p2p {
@@ -74,5 +75,9 @@ class ExcludeCheck {
 
   std::vector<Doubt> doubts_;
 };
+
+// kUsage for an evident mistake, by the paths of a content alone.
+Status check_excludes(const std::vector<std::string>& patterns, const ExcludeTop& top,
+                      const Manifest& content);
 
 }  // namespace p2p

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "base/plain_text.h"
 #include "base/text.h"
 #include "content/name_pattern.h"
@@ -52,10 +53,15 @@ std::optional<std::string> unambiguous(std::string_view text) {
 
     const bool is_component =
         (at == 0 || text[at - 1] == '/') && (end == text.size() || text[end] == '/');
-    if (c == '*')
-      pattern += end - at > 1 && is_component ? "**" : "*";
-    else
-      pattern += c == ',' ? "\\," : text.substr(at, end - at);
+    std::string token(text.substr(at, end - at));
+    if (c == '*') token = token.size() > 1 && is_component ? "**" : "*";
+    // No set matches a slash.
+    if (c == '[') token = absl::StrReplaceAll(token, {{"\\/", ""}, {"/", ""}});
+    if (token == "[]") return std::nullopt;
+    pattern += token == "[^]" || token == "[!]" ? "?"
+               : token == "\\/"                 ? "/"
+               : token == ","                   ? "\\,"
+                                                : token;
   }
   return pattern;
 }

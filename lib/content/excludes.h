@@ -24,7 +24,6 @@ struct TreeOptions {
   // Unset in the records of 0.8.0 and before, which open them.
   std::optional<PrivateEntries> private_entries = std::nullopt;
   bool records_excludes = false;  // fills Manifest::excludes for a folder
-  bool marks_groups = false;      // else each private path is marked as its owner's
   bool operator==(const TreeOptions&) const = default;
 };
 

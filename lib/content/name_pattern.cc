@@ -27,6 +27,15 @@ bool matches_name(const std::string& pattern, std::string_view name) {
   return fnmatch(pattern.c_str(), std::string(name).c_str(), 0) == 0;
 }
 
+std::string literal_start_of(std::string_view pattern) {
+  std::string start;
+  for (std::size_t i = 0; i < pattern.find_first_of("*?[", i) && i < pattern.size(); ++i) {
+    if (pattern[i] == '\\' && ++i == pattern.size()) break;
+    start += pattern[i];
+  }
+  return start;
+}
+
 // Backtracks only to the last "**", so the time is at most the product of the two lengths.
 bool matches_path(const std::vector<std::string>& pattern, std::string_view path) {
   const auto end_of_name = [&](std::size_t from) {
@@ -91,7 +100,7 @@ Result<NamePattern> NamePattern::parse(std::string_view text) {
   if (rest.empty()) return refuse("is empty");
   if (rest.size() > kMaxPathBytes) return refuse("exceeds the maximum path length");
   if (!from_root) pattern.components_.emplace_back(kAnyFolders);
-  if (from_root) pattern.literal_start_ = rest.substr(0, rest.find_first_of(kSpecialCharacters));
+  if (from_root) pattern.literal_start_ = literal_start_of(rest);
   std::vector<std::string> components = absl::StrSplit(std::string(rest), '/');
   for (std::string& component : components) {
     if (component.empty() || component == "." || component == "..")
@@ -117,21 +126,33 @@ bool NamePattern::matches(std::string_view path, bool is_folder) const {
 
 Result<NamePatterns> NamePatterns::parse(const std::vector<std::string>& texts) {
   NamePatterns all;
+  std::size_t rank = SIZE_MAX / 2;
   for (const std::string& text : texts) {
-    P2P_ASSIGN(NamePattern pattern, NamePattern::parse(text));
-    all.patterns_.push_back(std::move(pattern));
+    P2P_ASSIGN(const NamePattern pattern, NamePattern::parse(text));
+    all.by_folder_[pattern.folder()].emplace(++rank, pattern);
   }
   return all;
 }
 
-void NamePatterns::insert(std::size_t position, NamePattern pattern) {
-  patterns_.insert(patterns_.begin() + static_cast<std::ptrdiff_t>(position), std::move(pattern));
+void NamePatterns::add_weak(NamePattern pattern) {
+  auto& patterns = by_folder_[pattern.folder()];
+  patterns.emplace(++weak_patterns_, std::move(pattern));
 }
 
 bool NamePatterns::match_itself(std::string_view path, bool is_folder) const {
-  for (auto pattern = patterns_.rbegin(); pattern != patterns_.rend(); ++pattern)
-    if (pattern->matches(path, is_folder)) return !pattern->is_negated();
-  return false;
+  std::size_t best = 0, end = 0;
+  bool is_matched = false;
+  do {
+    const auto patterns = by_folder_.find(path.substr(0, end));
+    if (patterns == by_folder_.end()) continue;
+    for (const auto& [rank, pattern] : patterns->second) {
+      if (rank <= best) break;
+      if (!pattern.matches(path, is_folder)) continue;
+      best = rank;
+      is_matched = !pattern.is_negated();
+    }
+  } while ((end = path.find('/', end) + 1) != 0);
+  return is_matched;
 }
 
 bool NamePatterns::match_folder(std::string_view folder) {

@@ -9,6 +9,7 @@
 // What is in a folder that matches, matches too.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -26,6 +27,8 @@ class NamePattern {
   bool matches(std::string_view path, bool is_folder) const;
   // "!..." takes back what patterns before it have matched.
   bool is_negated() const { return is_negated_; }
+  // Every path that matches is below this folder. It ends in '/', or is empty for the top.
+  std::string folder() const { return literal_start_.substr(0, literal_start_.rfind('/') + 1); }
 
  private:
   std::vector<std::string> components_;  // "**": any number of folders
@@ -40,9 +43,10 @@ class NamePattern {
 class NamePatterns {
  public:
   static Result<NamePatterns> parse(const std::vector<std::string>& texts);
-  bool empty() const { return patterns_.empty(); }
-  // Not between calls of match(), which remembers results.
-  void insert(std::size_t position, NamePattern pattern);
+  bool empty() const { return by_folder_.empty(); }
+  // It overrides the patterns that were added so before, but none from parse(). Do not call it
+  // between calls of match(), which remembers results.
+  void add_weak(NamePattern pattern);
   bool match(std::string_view path, bool is_folder);
   // Ignores the folders above the path, for a walk that does not enter matching folders.
   bool match_itself(std::string_view path, bool is_folder) const;
@@ -50,7 +54,10 @@ class NamePatterns {
  private:
   bool match_folder(std::string_view folder);
 
-  std::vector<NamePattern> patterns_;
+  // The .gitignore files of a tree have thousands of patterns, but few apply to one folder. Each
+  // folder has its patterns by their ranks, of which the highest decides.
+  std::map<std::string, std::map<std::size_t, NamePattern, std::greater<>>, std::less<>> by_folder_;
+  std::size_t weak_patterns_ = 0;
   std::string last_folder_;
   bool last_matched_ = false;
 };

@@ -51,7 +51,9 @@ Result<ComparedObjects> compare_objects(const FetchJob& job, const engine::Targe
   P2P_SET(compared.plan, UpdatePlan::make(manifest, *target.output, {.placement = placement}));
   engine::compare_versions(*compared.plan);
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
-    const bool has_failed_checksum = (*placement.url_copy->objects().ids)[i].checksum != Checksum();
+    // A checksum of an upload's parts may have been impossible to compute.
+    const Checksum& checksum = (*placement.url_copy->objects().ids)[i].checksum;
+    const bool has_failed_checksum = checksum.is_hash() && checksum.parts == 0;
     if (compared.plan->change_of(i) == Change::kUndecided && has_failed_checksum)
       compared.plan->decide_file(i, false);
   }

@@ -22,7 +22,7 @@ void json_fields(auto& f, TreeOptions& r) {
   std::vector<std::string> escaped;
   for (const std::string& pattern : r.excludes) escaped.push_back(absl::CEscape(pattern));
   f("exclude", escaped, Presence::kSparse);
-  P2P_KEYS(kSparse, dereference, archive, cuts_at_files, records_excludes, marks_groups);
+  P2P_KEYS(kSparse, dereference, archive, cuts_at_files, records_excludes);
   f("private", r.private_entries, Presence::kSparse);
   if constexpr (kReadsJson<decltype(f)>)
     for (const std::string& text : escaped)

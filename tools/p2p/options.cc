@@ -16,6 +16,7 @@
 #include "content/bare_id.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
+#include "content/exclude_list.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "origin/url.h"
@@ -103,7 +104,10 @@ void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view
     return flag->type_name("PATTERN")->group(FlagGroup::kSelection)->frequent();
   };
   add("--only", part.only, only_help);
-  add("--except", part.except, except_help)->adds_to_file();
+  add("--except", part.except, except_help)->adds_to_file()->transform([](std::string& text) {
+    text = parse_exclude(text).value_or(text);  // check_patterns() reports an invalid one
+    return "";
+  });
 }
 
 FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::string_view help,

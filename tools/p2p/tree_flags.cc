@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "content/exclude_list.h"
 #include "net/log.h"
 #include "os/private_file.h"
@@ -78,7 +79,6 @@ Result<TreeOptions> parse_tree_flags(const TreeFlags& flags) {
   if (tree.cuts_at_files && !flags.chunking.empty() && flags.chunking != "files")
     return usage_error("--chunking: must be fixed or files, not " + flags.chunking);
   tree.private_entries = parse_private_flag(flags.private_entries).value_or(PrivateEntries::kKeep);
-  tree.marks_groups = true;
   if (tree.archive && tree.private_entries == PrivateEntries::kOpen)
     return usage_error(
         "--private open and --archive cannot be combined: an archive keeps its modes");
@@ -120,8 +120,9 @@ Error with_tree_advice(const Error& why, const std::string& path) {
   std::error_code ignored;
   if (why.code != ErrorCode::kUnreachable || !std::filesystem::is_directory(path, ignored))
     return why;
-  return why.reworded(why.message, ". If the link was made with --exclude, --exclude-from or ",
-                      "--gitignore, pass the same flags; an intact copy then needs no peer");
+  return why.reworded(absl::StripSuffix(why.message, "."),
+                      ". An intact copy with its source's name needs no peer, if you pass the "
+                      "--exclude, --exclude-from or --gitignore that the link was made with");
 }
 
 void warn_of_unused_tree_flags(const std::string& reason) {

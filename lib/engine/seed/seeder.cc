@@ -162,7 +162,7 @@ bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
 TreeOptions without_marks(TreeOptions tree, bool cuts_at_files) {
   tree.cuts_at_files = cuts_at_files;
   tree.private_entries.reset();
-  tree.records_excludes = tree.marks_groups = false;
+  tree.records_excludes = false;
   return tree;
 }
 

@@ -75,8 +75,7 @@ class NewTargetPlacer final : public TreePlacer {
   Result<Fd> prepare_move(Staging& staging) override {
     const Fd& root = job_.is_folder() ? staging.data() : parent_;
     if (job_.options.overwrite) {
-      P2P_ASSIGN(const std::string obstacle,
-                 why_not_swapped(*job_.manifest, job_.target, job_.options.placement));
+      P2P_ASSIGN(const std::string obstacle, why_not_swapped(job_));
       if (!obstacle.empty()) return changed_during_update(job_.target);
       P2P_TRY(limit_to_replaced(staging));
     }

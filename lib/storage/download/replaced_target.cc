@@ -9,6 +9,7 @@
 #include "os/mounts.h"
 #include "storage/files/folders.h"
 #include "storage/files/metadata.h"
+#include "storage/records/url_copy.h"
 #include "storage/update/deletion_rule.h"
 #include "storage/update/permissions.h"
 #include "storage/update/surplus.h"
@@ -37,19 +38,28 @@ bool adopt_readers(int fd, const Metadata& old, bool adopts_owner) {
 
 }  // namespace
 
-Result<std::string> why_not_swapped(const Manifest& manifest, const std::filesystem::path& target,
-                                    const Placement& placement) {
-  const bool is_empty = !placement.allows_empty && !has_files(manifest);
-  const bool has_excludes = !placement.deletes_excluded && !manifest.excludes.empty();
-  if (!is_empty && !has_excludes) return std::string();
-  const Fd folder(open(target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+Result<std::string> why_not_swapped(const StoreJob& job) {
+  const Placement& placement = job.options.placement;
+  const bool is_empty = !placement.allows_empty && !has_files(*job.manifest);
+  SurplusRules rules;
+  if (!placement.deletes_excluded) rules.excludes = job.manifest->excludes;
+  const PartPatterns part = placement.url_copy ? placement.url_copy->patterns()
+                                               : job.options.part.value_or(PartPatterns());
+  rules.patterns.except = part.except;
+  // A release is p2p's own folder, in which a host keeps nothing.
+  if (placement.is_release || (!is_empty && rules.excludes.empty() && part.except.empty()))
+    return std::string();
+
+  const Fd folder(open(job.target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   if (!folder || is_mount_point(folder.get())) return std::string();
   if (is_empty) return std::string("the source has no files");
 
+  // Files of the content count too, since --except leaves them as they are.
+  const Manifest none{Manifest::Root::kFolder, job.manifest->name};
   P2P_ASSIGN(const Surplus surplus,
-             find_surplus(manifest, {.excludes = manifest.excludes}, folder, target));
+             find_surplus(part.except.empty() ? *job.manifest : none, rules, folder, job.target));
   const std::string& path = surplus.first_excluded;
-  return path.empty() ? path : "the source excludes " + path + ", which stays";
+  return path.empty() ? path : path + " is excluded, and stays";
 }
 
 Result<std::optional<Metadata>> keep_as_closed(const NameAt& staged, const NameAt& replaced,

@@ -6,15 +6,14 @@
 #include <optional>
 
 #include "content/archive.h"
-#include "storage/download/place.h"
+#include "storage/download/staging.h"
 #include "storage/files/file_mover.h"
 
 namespace p2p {
 
 // Why a folder must be updated in place, since the deletion rules could spare a file in it. Empty
 // if it can be swapped.
-Result<std::string> why_not_swapped(const Manifest& manifest, const std::filesystem::path& target,
-                                    const Placement& placement);
+Result<std::string> why_not_swapped(const StoreJob& job);
 
 // A file keeps its owner as in an update. Takes from the group and others what `replaced` does not
 // give them. The staged entry then also gets its owner, group and ACL, as far as this user may, so

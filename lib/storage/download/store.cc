@@ -46,7 +46,7 @@ Result<std::vector<std::string>> plan_overwrite(StoreJob& job) {
       !placement.is_release && lstat(target.c_str(), &old) == 0 && audience_of(old) < top)
     notes.push_back(target + " is private now, like its source; run chmod on it to open it again");
 
-  P2P_ASSIGN(const std::string reason, why_not_swapped(*job.manifest, job.target, placement));
+  P2P_ASSIGN(const std::string reason, why_not_swapped(job));
   if (reason.empty()) return notes;
   placement.updates = placement.deletes = true;
   notes.push_back(target + " was replaced file by file, since " + reason);

@@ -4,7 +4,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/units.h"
 #include "crypto/digest.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
@@ -68,7 +67,7 @@ class UpdatePlacer final : public Placer {
       if (!opened) opened = staging.lock(parent_, shown_parent_, name);
     }
     if (opened) opened = staging.open(staging_plan());
-    return is_full() && !deletes_before ? with_deletion_advice(opened.error()) : opened;
+    return with_deletion_advice(*plan_, opened);
   }
 
   Status finish(Staging& staging) override {
@@ -188,18 +187,6 @@ class UpdatePlacer final : public Placer {
     const auto disk = disk_space_at(shown_parent_);
     if (!disk || needed <= disk->free_bytes) return {};
     return delete_outdated(*plan_, *target_folders_, needed - disk->free_bytes + kRecordBytes);
-  }
-
-  // Deletions come last even on a full disk, so that a failed download takes nothing away.
-  Error with_deletion_advice(const Error& full) const {
-    std::uint64_t freeable = surplus_bytes(*plan_).value_or(0);
-    for (const std::size_t entry : plan_->outdated_files())
-      freeable += static_cast<std::uint64_t>(plan_->found(entry).st_blocks) * S_BLKSIZE;
-    if (freeable == 0) return full;
-    return full.reworded(full.message, ". The old files take ", format_bytes(freeable),
-                         ", and stay until the new ones are complete; to delete them first, pass "
-                         "--delete-before",
-                         plan_->may_leak() ? " with --private keep or --private open" : "");
   }
 
   // Completes each file that an update replaces with the chunks that its old version has.

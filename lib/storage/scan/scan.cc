@@ -231,7 +231,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   WalkOptions how = options.walk();
   if (options.expected) {
     how.tree.private_entries = PrivateEntries::kKeep;
-    how.tree.records_excludes = how.tree.marks_groups = true;
+    how.tree.records_excludes = true;
   }
   P2P_ASSIGN(Walked walked, walk_paths(paths, how));
   const std::int64_t walked_ns = file_clock_ns();

@@ -78,7 +78,7 @@ class ExcludeSearch {
       return system_error("read", shown, failure);
     for (std::string& pattern : parse_gitignore(text, path)) {
       P2P_ASSIGN(NamePattern parsed, NamePattern::parse(pattern));
-      excludes_.insert(ignored_.size(), std::move(parsed));
+      excludes_.add_weak(std::move(parsed));
       ignored_.push_back(std::move(pattern));
     }
     return ignored_.size() > kMaxExcludes ? parse_excludes(ignored_).error() : Status();

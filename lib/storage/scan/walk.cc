@@ -535,9 +535,7 @@ class Walk {
     const TreeOptions& tree = options_.tree;
     const bool is_open =
         tree.private_entries.value_or(PrivateEntries::kOpen) == PrivateEntries::kOpen;
-    const Audience audience =
-        is_open || tree.archive ? Audience::kEverybody : audience_at_source(status);
-    return audience == Audience::kGroup && !tree.marks_groups ? Audience::kOwner : audience;
+    return is_open || tree.archive ? Audience::kEverybody : audience_at_source(status);
   }
 
   void mark_private_folders(Manifest& manifest) const {

@@ -134,16 +134,13 @@ class SurplusSearch {
     const bool leads_to_folder = child.is_folder || !end || (*end && S_ISDIR((*end)->st_mode));
     unmatched.add(path, leads_to_folder);
     // A file that the content replaces is no surplus; a folder in a file's place is.
-    const bool is_replaced = !child.is_folder && entry_at(manifest_, path) != nullptr;
-    const bool is_content_folder = !is_replaced && has_folder(manifest_, path);
-    if ((is_replaced || is_content_folder) && !own_doubts.empty() &&
-        !excepted_.match(path, child.is_folder))
-      own_doubts.add(path, child.is_folder, true);
-    if (is_replaced || (!child.is_folder && is_content_folder)) return false;
+    if (!child.is_folder && entry_at(manifest_, path) != nullptr) return false;
+    const bool is_content_folder = has_folder(manifest_, path);
+    if (!child.is_folder && is_content_folder) return false;
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
-    if (is_protected(path, leads_to_folder, is_content_folder)) return false;
+    if (is_protected(path, leads_to_folder)) return false;
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
     if (!child.is_folder && is_placeholder(folder.get(), child.name)) {
       if (is_selected) found.placeholders.push_back(path);
@@ -172,16 +169,15 @@ class SurplusSearch {
     return true;
   }
 
-  bool is_protected(const std::string& path, bool is_folder, bool is_content_folder) {
-    const bool is_excluded = excluded.match(path, is_folder);
-    if (is_excluded || excepted_.match(path, is_folder)) {
+  bool is_protected(const std::string& path, bool is_folder) {
+    if (excluded.match(path, is_folder) || excepted_.match(path, is_folder)) {
       own_doubts.add_harmless(path, is_folder);
-      if (is_excluded && found.first_excluded.empty()) found.first_excluded = path;
+      if (found.first_excluded.empty()) found.first_excluded = path;
       return true;
     }
 
     const bool has_other_reading = source_doubts.add(path, is_folder, false);
-    if (!own_doubts.add(path, is_folder, is_content_folder) && !has_other_reading) return false;
+    if (!own_doubts.add(path, is_folder, false) && !has_other_reading) return false;
     if (found.first_excluded.empty()) found.first_excluded = path;
     if (!std::exchange(has_spared, true))
       found.notes.push_back("not deleting " + (shown_ / path).string() +

@@ -22,7 +22,7 @@ struct Surplus {
   std::vector<std::string> placeholders;
   std::vector<std::string> unused_patterns;  // of `unmatched`: they match nothing here either
   std::size_t withheld = 0;                  // by spare_extensions()
-  std::string first_excluded;                // a path that stays because of the source's excludes
+  std::string first_excluded;                // a path that stays because of a pattern
 };
 
 struct SurplusRules {

@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/units.h"
 #include "storage/files/groups.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
@@ -273,16 +274,24 @@ Status delete_outdated(const UpdatePlan& plan, TargetFolders& folders, std::uint
   return {};
 }
 
-Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {
+Status with_deletion_advice(const UpdatePlan& plan, Status outcome) {
+  const bool has_deleted = plan.placement().deletes_before && !plan.may_leak();
+  if (outcome || outcome.error().code != ErrorCode::kDiskFull || has_deleted) return outcome;
+
   Looker looker(plan.root().get(), plan.shown_root());
-  std::uint64_t bytes = 0;
+  std::uint64_t blocks = 0;
   for (const std::string& path : plan.surplus().all) {
-    if (path.ends_with('/')) continue;
-    P2P_ASSIGN(const FileStatus status, looker.look(path));
-    if (status && status->st_nlink == 1)
-      bytes += static_cast<std::uint64_t>(status->st_blocks) * S_BLKSIZE;
+    const FileStatus status = path.ends_with('/') ? FileStatus() : looker.look(path).value_or({});
+    if (status && status->st_nlink == 1) blocks += static_cast<std::uint64_t>(status->st_blocks);
   }
-  return bytes;
+  for (const std::size_t entry : plan.outdated_files())
+    blocks += static_cast<std::uint64_t>(plan.found(entry).st_blocks);
+  if (blocks == 0) return outcome;
+
+  return outcome.error().reworded(
+      outcome.error().message, ". The old files take ", format_bytes(blocks * S_BLKSIZE),
+      ", and stay until the new ones are complete; to delete them first, pass --delete-before",
+      plan.may_leak() ? " with --private keep or --private open" : "");
 }
 
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,

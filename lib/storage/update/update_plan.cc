@@ -18,6 +18,7 @@
 #include "content/unmatched_patterns.h"
 #include "os/mounts.h"
 #include "os/on_threads.h"
+#include "os/state_file.h"
 #include "storage/download/place.h"
 #include "storage/download/staged_tree.h"
 #include "storage/files/change_times.h"
@@ -28,6 +29,7 @@
 #include "storage/records/url_copy.h"
 #include "storage/reuse/planner.h"
 #include "storage/scan/scan.h"
+#include "storage/scan/source_excludes.h"
 #include "storage/update/deletion_rule.h"
 #include "storage/update/target_hashes.h"
 
@@ -154,6 +156,9 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->starts_ = entry_offsets(content);
   plan->began_ns_ = file_clock_ns();
   P2P_TRY(plan->open_root(target));
+  std::vector<std::string> typed = copy != nullptr ? copy->objects().unmatched : patterns.except;
+  for (const SourceExclude& each : options.placement.excludes) typed.push_back(each.pattern);
+  P2P_TRY(check_excludes(typed, exclude_top(target, content.name), plan->whole_source()));
   auto records =
       open_target_hashes(target, content, options.part.value_or(PartPatterns()), options.placement);
   const auto record = records && !options.placement.rehashes ? records->load() : std::nullopt;
@@ -972,7 +977,8 @@ OpenOldSources UpdatePlan::older_version(const Bitfield& missing, bool with_kept
     const bool stays = (found.change == Change::kNone || found.change == Change::kMetadata) &&
                        runs_touching(missing_runs, {starts[i], entry.size_bytes}).empty();
     if (stays && relists) kept.push_back(entry.path);
-    if (!stays && !relists && S_ISREG(found.status.st_mode) && part_.chosen[i])
+    const bool is_older = !stays && !relists && S_ISREG(found.status.st_mode) && part_.chosen[i];
+    if (is_older && (!placement_.deletes_before || may_exist(target_ / entry.path)))
       others.entries.push_back(
           {Entry::Kind::kFile, entry.path, static_cast<std::uint64_t>(found.status.st_size)});
   }

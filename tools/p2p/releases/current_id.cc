@@ -1,5 +1,6 @@
 #include "tools/p2p/releases/current_id.h"
 
+#include "content/group_marks.h"
 #include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "storage/scan/scan.h"
@@ -43,15 +44,14 @@ bool has_same_paths(const Manifest& a, const Manifest& b) {
 
 }  // namespace
 
-Result<TreeOptions> tree_for_current_id(const SeedOptions& options, const Manifest& walked,
-                                        const Link& release,
-                                        const std::optional<client::Client>& agent) {
-  const TreeOptions& given = options.tree;
+Status keep_current_id(SeedOptions& options, const Manifest& walked, const Link& release,
+                       const std::optional<client::Client>& agent) {
+  const TreeOptions given = options.tree;
   const Manifest before = as_published_before(walked);
   const bool differs_from_before = !has_same_paths(before, walked);
   const bool may_be_fixed =
       options.tree_flags.chunking.empty() && walked.root == Manifest::Root::kFolder;
-  if (!differs_from_before && !may_be_fixed) return given;
+  if (!differs_from_before && !may_be_fixed) return {};
 
   const bool is_large = walked.layout().total_bytes >= kMinBytesForLookup;
   P2P_ASSIGN(const auto known, find_manifest(options, release, is_large, agent));
@@ -76,12 +76,19 @@ Result<TreeOptions> tree_for_current_id(const SeedOptions& options, const Manife
     const auto scanned = scan_path(options.paths.front(), how);
     if (!scanned && scanned.error().code == ErrorCode::kInterrupted) return scanned.error();
     if (!scanned) continue;
-    if (content_id_of(encode_manifest(*scanned->manifest)) == release.content) return how.tree;
-    how.tree.records_excludes = how.tree.marks_groups = false;
-    if (content_id_of(encode_manifest(as_published_before(*scanned->manifest))) == release.content)
-      return how.tree;
+    const auto has_id = [&](const Manifest& each) {
+      return content_id_of(encode_manifest(each)) == release.content;
+    };
+    const bool is_as_now = has_id(*scanned->manifest);
+    if (!is_as_now && !has_id(as_published_before(*scanned->manifest))) continue;
+
+    options.tree = how.tree;
+    options.tree.records_excludes &= is_as_now;
+    // No option leaves the marks for a group out, but a scan for a link's id does.
+    if (!is_as_now && !encode_group_marks(walked).empty()) options.link = release.to_string();
+    break;
   }
-  return given;
+  return {};
 }
 
 }  // namespace p2p::cli

@@ -6,10 +6,9 @@
 
 namespace p2p::cli {
 
-// Returns the tree options that give the release's id, or else those of `options`. `walked` is what
-// these find at the path. Fails only if it is interrupted. Blocks.
-Result<TreeOptions> tree_for_current_id(const SeedOptions& options, const Manifest& walked,
-                                        const Link& release,
-                                        const std::optional<client::Client>& agent);
+// Changes the options so that they give the release's id, if the path has its files. `walked` is
+// what they find there. Fails only if it is interrupted. Blocks.
+Status keep_current_id(SeedOptions& options, const Manifest& walked, const Link& release,
+                       const std::optional<client::Client>& agent);
 
 }  // namespace p2p::cli

@@ -256,8 +256,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
       walked && !is_piped) {
     P2P_TRY(check_has_files(walked->manifest, options.allows_empty, "publish an empty release"));
     if (const Release* const current = publisher.releases().newest())
-      P2P_SET(how.tree,
-              tree_for_current_id(how, walked->manifest, current->link(publisher.link()), agent));
+      P2P_TRY(keep_current_id(how, walked->manifest, current->link(publisher.link()), agent));
   }
   const std::vector<Release>& releases = publisher.releases().releases;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them

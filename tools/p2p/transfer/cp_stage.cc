@@ -36,23 +36,6 @@ Result<ObjectList> sublist_of(const ObjectList& all, const Bitfield& chosen) {
                     std::make_shared<const std::vector<FileId>>(std::move(ids)), all.unmatched};
 }
 
-// The source would find a mistake only among the objects that are downloaded.
-Status check_excludes(const std::vector<std::string>& patterns, const Manifest& listed) {
-  P2P_ASSIGN(const auto doubts, doubts_about(patterns, {listed.name}));
-  ExcludeCheck check(doubts);
-  P2P_ASSIGN(NamePatterns excludes, parse_excludes(patterns));
-  const auto add = [&](std::string_view path, bool is_folder) {
-    if (path.empty() || check.empty()) return;
-    excludes.match(path, is_folder) ? check.add_harmless(path, is_folder)
-                                    : void(check.add(path, is_folder, true));
-  };
-  for (const std::string_view folder : parent_folders(listed, true)) add(folder, true);
-  for (const Entry& entry : listed.entries) add(entry.path, !entry.is_file());
-
-  P2P_TRY(check.verdict(listed.name + "/"));
-  return {};
-}
-
 // The source takes its marks from the modes, and a copy outside a setgid folder is its owner's.
 Status show_group_marks(const Manifest& content, const std::filesystem::path& data) {
   auto marks = marks_below_top(content);
@@ -96,7 +79,7 @@ Result<Bitfield> CopyStage::choose_objects(const ObjectList& all,
   const Manifest& listed = *all.manifest;
   if (plan.fetch.placement.deletes || plan.fetch.overwrite)
     P2P_TRY(check_has_files(listed, plan.fetch.placement.allows_empty, "empty the copies"));
-  P2P_TRY(check_excludes(plan.seeds.front().tree.excludes, listed));
+  P2P_TRY(check_excludes(plan.seeds.front().tree.excludes, {listed.name}, listed));
   P2P_ASSIGN(NamePatterns excludes, parse_excludes(plan.seeds.front().tree.excludes));
 
   const auto count = static_cast<ChunkIndex>(listed.entries.size());
