@@ -13,6 +13,7 @@
 #include "os/key_file.h"
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
@@ -97,6 +98,7 @@ void adopt_if_named(NetworkOptions& options, const std::vector<HostPort>& owners
 
 // Why this host has a cluster key, or may have one. Returns nothing only if it has none.
 std::optional<std::string> cluster_key_evidence(const AgentOptions& options) {
+  if (!variable("P2P_CLUSTER_KEY").empty()) return "P2P_CLUSTER_KEY is set, but names no file";
   if (const auto folder = joined_folder()) {
     const auto cluster = read_joined_cluster(*folder);
     return cluster ? "the key is " + cluster->key_file : cluster.error().message;
@@ -116,6 +118,11 @@ std::optional<std::string> cluster_key_evidence(const AgentOptions& options) {
 }  // namespace
 
 void use_joined_cluster(NetworkOptions& options) {
+  // A command that names its agent has not taken this variable.
+  const std::string named = variable("P2P_CLUSTER_KEY");
+  if (std::error_code ignored;
+      options.cluster_key.empty() && std::filesystem::is_regular_file(named, ignored))
+    options.cluster_key = named;
   if (const auto cluster = readable_cluster()) adopt_cluster(options, *cluster);
 }
 

@@ -208,6 +208,12 @@ class Setups(Hosts):
         os.chown(self.socket, 1, 1)
         self.assert_outcome(REFUSED, "seed", "app", *LIMIT)
 
+    def test_the_key_of_the_environment_counts_while_the_named_agent_is_down(self):
+        self.host.env |= {"P2P_AGENT": str(self.socket), "P2P_CLUSTER_KEY": "cluster.key"}
+        self.assert_outcome(OWN, "seed", "app", *LIMIT)
+        self.host.env["P2P_CLUSTER_KEY"] = (self.folder / "cluster.key").read_text()
+        self.assert_outcome(REFUSED, "seed", "app", *LIMIT)
+
     def test_an_unreadable_path_is_not_taken_for_a_missing_key(self):
         for path in (self.config, self.etc / "p2p", self.etc / "p2p/agent.toml", self.etc / UNIT, self.etc / f"{UNIT}.d"):
             mode = path.stat().st_mode
