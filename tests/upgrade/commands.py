@@ -155,6 +155,8 @@ class Copy(Command):
         if self.before["facts"].get(f"file {self.source}/{self.name}") == "folder":
             return set()
         meant = [f"/{rest}" for first, _, rest in (pattern.lstrip("/").partition("/") for pattern in self.patterns) if first == self.name and rest]
+        if any(pattern.startswith("!") for pattern in self.patterns):
+            meant = [pattern for pattern in meant if pattern != "/*"]
         return {path for path in self.selected() if any(matches(pattern, path) for pattern in meant)}
 
     def surplus(self):

@@ -16,9 +16,9 @@ final    afterwards the two runs differ in so much that the rest of the script i
 of       the class of commands.py whose steps the function gets, as an instance; by default Step, for all
 """
 
-from tests.kit.harness import USAGE
+from tests.kit.harness import OK, USAGE
 from tests.upgrade.breaks import Correction
-from tests.upgrade.commands import Copy
+from tests.upgrade.commands import Copy, Sync
 
 CORRECTIONS = []
 
@@ -27,7 +27,8 @@ def correction(**fields):
     return lambda function: CORRECTIONS.append(Correction(function, **fields))
 
 
-@correction(step="Correct an exclude that now exits with 2", loss="a file that was meant to be excluded reaches the hosts", refuses=True, of=Copy)
+@correction(step="Correct an exclude or `--except` that now exits with 2", loss="a file that was meant to be excluded reaches the hosts",
+            refuses=True, of=Copy)
 def an_exclude_that_misses_its_file_is_refused(copy):
     return copy.exits[1] == USAGE and bool(copy.missed_files()) and copy.is_about_result()
 
@@ -35,3 +36,15 @@ def an_exclude_that_misses_its_file_is_refused(copy):
 @correction(step="`cp` now refuses it at the source, without `host` events", gain="one refusal, before any host is changed", of=Copy)
 def the_source_refuses_before_the_hosts(copy):
     return copy.exits[1] == USAGE and bool(copy.missed_files()) and copy.is_about_output()
+
+
+@correction(step="`--overwrite` now keeps them, and what `--except` matches", loss="the host's files that --except matches", of=Sync)
+def overwrite_keeps_what_except_matches(sync):
+    has_lost_one = any(map(sync.is_excluded, sync.deleted(sync.old)))
+    return sync.has("--overwrite") and sync.exits == (OK, OK) and has_lost_one and sync.is_carried_out() and sync.is_about_result()
+
+
+@correction(step="`app/*` is accepted beside a `!` line", gain="a project's .gitignore may have the project's name", of=Copy)
+def a_gitignore_may_name_its_project(copy):
+    is_gitignore = f"{copy.name}/*" in copy.patterns and any(pattern.startswith("!") for pattern in copy.patterns)
+    return is_gitignore and copy.exits[0] == USAGE and copy.is_carried_out() and copy.is_about_result()
