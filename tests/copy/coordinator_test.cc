@@ -204,7 +204,7 @@ TEST_CASE("no host gets a job from a source that has ignored --gitignore") {
   bool has_job = false;
   const auto send = [&](std::size_t to, const Frame&) { has_job |= to == 1; };
   const auto ignore = [](const auto&...) {};
-  Coordinator core({{"s", "h"}, {{.gitignore = true}}, {}, 30s},
+  Coordinator core({{"s", "h"}, {SeedJob{.gitignore = true}}, {}, 30s},
                    {ignore, ignore, send, ignore, ignore, ignore}, {});
   core.on_timeout({});
   core.on_ready(0, {});

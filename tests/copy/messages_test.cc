@@ -52,7 +52,7 @@ TEST_CASE("a job names its step and its staged objects") {
 
   using enum ListedSource::Step;
   for (const auto& [step, number] : {std::pair(kSurvey, 0), {kPreview, 1}, {kCopy, 2}}) {
-    job.listed = {.step = step, .staged = {{1, 3}}, .only = {"*.pt"}};
+    job.listed = ListedSource{.step = step, .staged = {{1, 3}}, .only = {"*.pt"}};
     CHECK(nlohmann::json(job).at("listed").at("step") == number);
     const ListedSource listed = as_received(job).listed.value();
     CHECK((listed.step == step && listed.staged == job.listed->staged &&

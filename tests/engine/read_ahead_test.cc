@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::uint32_t kChunk = 1 << 20;
 constexpr ChunkIndex kChunks = 1000;
-constexpr Layout kLayout{std::uint64_t{kChunks} * kChunk, kChunk};
+const Layout kLayout{std::uint64_t{kChunks} * kChunk, kChunk};
 constexpr std::size_t kBlock = 128 * 1024;
 
 struct Reads {

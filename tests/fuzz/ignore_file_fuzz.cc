@@ -14,9 +14,9 @@ void check_patterns(const std::vector<std::string>& patterns) {
   P2P_CHECK(excludes || excludes.error().code == p2p::ErrorCode::kLimit);
   if (!excludes) return;
 
-  const auto doubts = p2p::doubts_about(patterns, {"a"});
+  auto doubts = p2p::doubts_about(patterns, {"a"});
   P2P_CHECK(doubts || doubts.error().code == p2p::ErrorCode::kLimit);
-  p2p::ExcludeCheck check(doubts.value_or({}));
+  p2p::ExcludeCheck check(std::move(doubts).value_or({}));
   bool is_doubted = false;
   for (const char* folder : {"a", "build", "a/b/node_modules"}) {
     if (excludes->match_itself(folder, true))
