@@ -44,6 +44,7 @@ TEST_CASE("an exclude is refused if it evidently misses a path, and warned of if
       {{"*.{log,tmp}"}, {"d/a.tmp"}, "refuses", "refuses"},
       {{"a,b", "!c"}, {"a"}, "refuses", "refuses"},
       {{"a,b"}, {"c"}, "accepts", "accepts"},
+      {{"*.py,cover"}, {"a.py"}, "accepts", "accepts"},
       {{"a,b"}, {"a", "a,b"}, "warns", "warns"},
       {{"a,b", "a"}, {"a"}, "accepts", "accepts"},
       {{"*.c,v", "*,cover", "[a,b]x", "a\\,b"},
@@ -59,7 +60,7 @@ TEST_CASE("an exclude is refused if it evidently misses a path, and warned of if
       {{"/model/logs/"}, {"logs/"}, "refuses", "warns"},
       {{"/model/logs/"}, {"logs"}, "accepts", "accepts"},
       {{"model/logs"}, {"logs/", "model/"}, "warns", "warns"},
-      {{"model/*"}, {"a"}, "refuses", "warns"},
+      {{"model/*", "/srv/model/**"}, {"a"}, "accepts", "accepts"},
       {{"model/*", "!model/README"}, {"a"}, "accepts", "accepts"},
 
       {{"a/b"}, {"deep/a/b"}, "warns", "warns"},
