@@ -37,9 +37,9 @@ Result<std::vector<std::string>> rsync_readings(const std::string& pattern,
 }
 
 // Whether the commas may be meant as separators, as other flags have them. They are not in "*,v",
-// "*.c,v" (the files of RCS), "*,cover", "[a,b]*" and "a\,b".
+// "*.c,v" (the files of RCS), "*.py,cover" (of coverage.py), "[a,b]*" and "a\,b".
 bool may_be_list(const std::string& pattern) {
-  if (pattern.ends_with(",v")) return false;
+  if (pattern.ends_with(",v") || pattern.ends_with(",cover")) return false;
   std::size_t start = 0;
   for (std::size_t at = 0; at <= pattern.size(); ++at) {
     if (at == pattern.size() || pattern[at] == ',') {
@@ -121,10 +121,7 @@ Result<std::vector<DoubtfulExclude>> doubts_about(const std::vector<std::string>
   for (const std::string& pattern : patterns) {
     if (pattern.empty() || is_negated(pattern)) continue;
     const std::string quoted = "the exclude '" + pattern + "'";
-    // The .gitignore of a folder named data often has "data/*" and "!data/README".
-    auto doubt = doubt_about_start(pattern, top);
-    if (doubt && (may_be_rsync || doubt->meant.find_first_not_of("/*") != std::string::npos))
-      doubts.push_back(*std::move(doubt));
+    if (auto doubt = doubt_about_start(pattern, top)) doubts.push_back(*std::move(doubt));
 
     for (std::string& each : listed_patterns(pattern))
       doubts.push_back({std::move(each),
@@ -140,6 +137,9 @@ Result<std::vector<DoubtfulExclude>> doubts_about(const std::vector<std::string>
            absl::StrCat(quoted, " matches it only as rsync reads it; for that, write '", each, "'"),
            kRsync});
   }
+
+  // Nobody means the whole source, but the .gitignore of a folder named data may have "data/*".
+  std::erase_if(doubts, [](const auto& each) { return each.meant == "/*" || each.meant == "/**"; });
   return doubts;
 }
 

@@ -44,7 +44,6 @@ def overwrite_keeps_what_except_matches(sync):
     return sync.has("--overwrite") and sync.exits == (OK, OK) and has_lost_one and sync.is_carried_out() and sync.is_about_result()
 
 
-@correction(step="`app/*` is accepted beside a `!` line", gain="a project's .gitignore may have the project's name", of=Copy)
+@correction(step="`app/*` in the folder app is accepted", gain="a project's .gitignore may have the project's name", of=Copy)
 def a_gitignore_may_name_its_project(copy):
-    is_gitignore = f"{copy.name}/*" in copy.patterns and any(pattern.startswith("!") for pattern in copy.patterns)
-    return is_gitignore and copy.exits[0] == USAGE and copy.is_carried_out() and copy.is_about_result()
+    return f"{copy.name}/*" in copy.patterns and copy.exits[0] == USAGE and copy.is_carried_out() and copy.is_about_result()

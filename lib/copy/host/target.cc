@@ -338,7 +338,8 @@ void CopyTarget::on_failed(const Error& why) {
   // Another host that shares the target over NFS may be writing it, or have just finished.
   // After another host's turn, the mount may at first show the old attributes.
   const bool suggests_other_writer =
-      why.code == ErrorCode::kExists || (why.code == ErrorCode::kCorrupt && !turn_.empty());
+      why.code == ErrorCode::kExists ||
+      (why.code == ErrorCode::kCorrupt && (!turn_.empty() || job_.listed));
   const bool may_be_shared =
       suggests_other_writer && (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
   const Result<HostPort> tunnel =

@@ -209,6 +209,13 @@ bool may_select_below(const PartPatterns& part, const std::string& folder) {
          });
 }
 
+// Only an exclude from a flag is reported as unused. Those come last, and thousands from .gitignore
+// files would each be tried on every excluded path.
+std::vector<std::string> last_excludes(const std::vector<std::string>& all) {
+  constexpr std::ptrdiff_t kMaxTrackedExcludes = 100;
+  return {all.end() - std::min(std::ssize(all), kMaxTrackedExcludes), all.end()};
+}
+
 // A folder's names are examined in groups of this size, each on several threads.
 constexpr std::size_t kExaminedAtOnce = 8192;
 
@@ -602,7 +609,7 @@ class Walk {
   const WalkOptions& options_;
   const FilesWithoutXattrs without_xattrs_{options_.known};
   NamePatterns excludes_;
-  UnmatchedPatterns unused_excludes_{{{}, options_.tree.excludes}};
+  UnmatchedPatterns unused_excludes_{{{}, last_excludes(options_.tree.excludes)}};
   PartFilter selection_;
   WalkReport report_;
   std::vector<Entry> entries_;

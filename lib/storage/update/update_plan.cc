@@ -75,7 +75,7 @@ Error too_open(const fs::path& path, Audience audience) {
   return exists_error(path.string(), " is private at the source, but ",
                       audience == Audience::kGroup ? "its group" : "all users",
                       " can read it here; nothing was changed. Pass --private keep to close such "
-                      "paths, or --private open to update them with their present modes");
+                      "paths, or --private open if none of the source's private files is a secret");
 }
 
 bool links_to(int folder, const std::string& name, const std::string& target) {
@@ -308,11 +308,15 @@ std::vector<std::string> UpdatePlan::unused_pattern_notes() const {
 }
 
 std::vector<std::string> UpdatePlan::notes() const {
-  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled, wider;
+  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled, wider,
+                           closed;
   for (const std::string& note : unused_pattern_notes()) all.push_back(note);
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (entries_[i].access.audiences.is_wider_at_target())
       wider.push_back(shown_root_ / path_of(i));
+    if (restores_ && !placement_.only_adds && part_.chosen[i] && S_ISREG(found(i).st_mode) &&
+        audience_with(S_IROTH, manifest_->archive->entries[i].mode) > audience_of(found(i)))
+      closed.push_back(shown_root_ / path_of(i));
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
     if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
     if (restores_ && !placement_.only_adds && permissions_of(i).withheld != Withheld::kNothing)
@@ -332,6 +336,7 @@ std::vector<std::string> UpdatePlan::notes() const {
     if (!paths.empty()) all.push_back(paths.front() + more + text);
   };
   note(opened, " will be readable by all users, as in the source");
+  note(closed, " will be closed to users who can read it now, as in the source");
   note(withheld,
        " will not get the source's group permissions, because of another group or an ACL");
   note(narrowed_, " will be private, as at the source, in a folder that more users can read");
