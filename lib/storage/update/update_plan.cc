@@ -120,6 +120,15 @@ std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
 }
 
+// Whether only the mode of an archive's top folder keeps other users from one of its files.
+bool relies_on_top(Manifest manifest) {
+  manifest.archive->folders.front() = {.mode = ACCESSPERMS};
+  const std::vector<bool> is_private = private_entries(manifest);
+  for (std::size_t i = 0; i < is_private.size(); ++i)
+    if (manifest.entries[i].is_file() && !is_private[i]) return true;
+  return false;
+}
+
 // Whether the archive's mode lets all users enter a subfolder that they could not enter before.
 bool opens_subfolder(const std::filesystem::path& target, const ContentFolder& folder) {
   if (folder.metadata == nullptr || folder.path.empty()) return false;
@@ -542,6 +551,7 @@ Status UpdatePlan::plan_metadata(ContentFolder& folder, int fd, const struct sta
         "%s stays more closed than its source (mode %o, not %o), since an existing top folder "
         "gains no permissions; run chmod on it to open it",
         target_.string(), wanted.mode, folder.metadata->mode);
+  if (is_left && folder.path.empty() && !relies_on_top(*manifest_)) folder.metadata = nullptr;
   if (is_left) return {};
 
   if (withheld == Withheld::kForeignGroupOrAcl) withheld_.push_back(target_ / folder.path);

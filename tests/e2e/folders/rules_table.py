@@ -37,6 +37,8 @@ GIT_SPELLINGS = {".gitignore": "- a\n./b\n+ c\na,b\napp/c\n", "a": "a", "b": "b"
 
 INCLUDES = (
     Situation("a new copy lacks what is excluded", APP, None, "", gives(CODE), sent_with=BOTH, is_checked=True),
+    Situation("the stock .gitignore for Python has no list", CODE, {"old.py": "old", "a.py,cover": "own"}, MIRROR,
+              gives(CODE | {"a.py,cover": "own"}), sent_with=exclude("*.py,cover")),
     Situation("excludes protect the host's files", APP, SITE, MIRROR, PROTECTED, sent_with=BOTH, is_checked=True),
     Situation("excludes protect files that the source lacks", CODE, SITE, MIRROR, PROTECTED, sent_with=exclude(".env", "uploads/")),
     Situation("an exclude protects a file in a deleted folder", CODE, {"gone/today.log": "a", "gone/old.log": "b", "gone/other": "c"}, MIRROR,
@@ -212,6 +214,9 @@ ACCESS = (
     Situation("a colleague keeps the group without a setgid folder", {TOP: folder(0o775), "table": file("new", 0o664)},
               {TOP: folder(0o775, owner=MEMBER), "table": file("old", 0o664, owner=MEMBER)}, UPDATE,
               gives({TOP: folder(0o775, owner=MEMBER), "table": file("new", 0o664, owner=COLLEAGUE)}), user=(4002, 4002, TEAM)),
+    Situation("a colleague updates a team's folder that root owns", team_folder("new", MEMBER),
+              team_folder("old", MEMBER) | {TOP: folder(0o2775, owner=(0, TEAM))}, UPDATE,
+              gives({TOP: folder(0o2775, owner=(0, TEAM)), "table": file("new", 0o660, owner=COLLEAGUE)}), umask=0o007, user=(4002, 4002, TEAM)),
     Situation("a service keeps its key", {"key": file("new", 0o600)}, {TOP: folder(owner=SERVICE), "key": file("old", 0o600, owner=SERVICE)}, UPDATE,
               gives({TOP: folder(owner=SERVICE), "key": file("new", 0o600, owner=SERVICE)})),
     Situation("a service keeps a single file that is overwritten", {TOP: "new"}, {TOP: file("old", owner=SERVICE)}, "--overwrite",
