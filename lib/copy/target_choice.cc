@@ -194,6 +194,11 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
   P2P_TRY(
       check_overlap(job, facts.place, facts.location, home, facts.has_shown_marker ? "" : seen_in));
 
+  // Before any of several sources is written.
+  if (!job.doubts.empty() && facts.leads_to_folder && (job.placement.deletes || job.overwrite))
+    P2P_TRY(find_surplus({Manifest::Root::kFolder}, {.patterns = job.part, .doubts = job.doubts},
+                         open_folder(facts.place), facts.place));
+
   P2P_ASSIGN(TargetChoice choice, decide_target(job, facts));
 
   std::error_code failure;

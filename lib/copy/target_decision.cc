@@ -94,7 +94,6 @@ Placement placement_for(const FetchJob& job) {
   placement.records_hashes = true;
   placement.round = round.number;
   placement.source_groups = job.source.groups;
-  placement.doubts = job.doubts;
   // A pattern that matches nothing is normal in a file, or may be meant for another source.
   for (const std::string& pattern : job.excludes)
     placement.excludes.push_back(

@@ -69,7 +69,7 @@ TEST_CASE(
   });
 }
 
-TEST_CASE("--private keep closes an existing path as far as its own mark says") {
+TEST_CASE("the choice keep closes an existing path as far as its own mark says") {
   const Audience existing = GENERATE(kEverybody, kGroup, kOwner);
   for_each_path([&](Audience mark, const FolderAccess& folder) {
     const PathAccess access = decide_access(mark, existing, folder, PrivateEntries::kKeep);
@@ -78,7 +78,7 @@ TEST_CASE("--private keep closes an existing path as far as its own mark says") 
   });
 }
 
-TEST_CASE("--private open closes no path, and stops no update") {
+TEST_CASE("the choice open closes no path, and stops no update") {
   for_each_path([](Audience mark, const FolderAccess& folder) {
     for (const auto existing : {std::optional<Audience>(), {kEverybody}, {kGroup}, {kOwner}}) {
       const PathAccess access = decide_access(mark, existing, folder, PrivateEntries::kOpen);

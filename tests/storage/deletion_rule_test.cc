@@ -39,7 +39,7 @@ TEST_CASE("a source without files deletes no file, unless that is allowed") {
   CHECK_THAT(why.message, Catch::EndsWith("To empty app, pass --allow-empty"));
 }
 
-TEST_CASE("--max-delete counts folders, and the paths that are deleted already") {
+TEST_CASE("the limit of deletions counts folders, and the paths that are deleted already") {
   const auto check = [](const Paths& surplus, std::size_t gone) {
     return check_deletions(folder_of({}), surplus, gone, {.max_deletes = 2, .allows_empty = true},
                            "app");
