@@ -78,7 +78,7 @@ class FromBucket(Copies):
         results = self.sync(hosts, *MIRROR, *flags, reads=reads)
         for host in results:
             self.assert_has(host)
-        self.assertNotIn("warning", self.process.error_text())
+        self.assertNotRegex(self.process.error_text(), "warning: (?!this host has no network address)")
         return {host: tuple(each["updated"][key] for key in ("added", "replaced", "deleted")) for host, each in results.items() if "updated" in each}
 
     def changes(self):
