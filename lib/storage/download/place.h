@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "base/result.h"
-#include "content/exclude_check.h"
 #include "content/excludes.h"
 #include "content/manifest.h"
 #include "os/rooted.h"
@@ -40,7 +39,6 @@ struct Placement {
   bool is_exact = false;   // the command has one rule for the path; see check_unambiguous()
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
   AccessPolicy access = kMirrorSource;
-  std::vector<DoubtfulExclude> doubts = {};         // see SurplusRules
   std::vector<std::string> spared_extensions = {};  // see spare_extensions()
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
   bool records_hashes = false;    // also a new target gets a record, for its first update

@@ -214,8 +214,7 @@ const Manifest& UpdatePlan::whole_source() const {
 
 Result<Surplus> UpdatePlan::search_surplus() const {
   const UrlCopy* const copy = placement_.url_copy.get();
-  SurplusRules rules{patterns_, copy != nullptr ? copy->objects().unmatched : patterns_.except,
-                     placement_.doubts};
+  SurplusRules rules{patterns_, copy != nullptr ? copy->objects().unmatched : patterns_.except};
   if (!placement_.deletes_excluded) rules.excludes = manifest_->excludes;
 
   P2P_ASSIGN(Surplus surplus, find_surplus(whole_source(), rules, root_, target_));
