@@ -24,7 +24,7 @@ inline constexpr std::size_t kMaxEntries = 10'000'000;
 inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
 inline constexpr std::uint64_t kMaxContentBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 
-// Who can read a path, from the widest audience to the narrowest; see content/private_entries.h.
+// The users who can read a path, ordered from widest to narrowest; see content/private_entries.h.
 enum class Audience : std::uint8_t { kEverybody, kGroup, kOwner };
 
 struct Entry {

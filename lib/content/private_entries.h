@@ -20,7 +20,8 @@ void for_each_mark(auto& manifest, const auto& each) {
     if (entry.is_private()) each(entry.audience);
 }
 
-// Who has all of these permissions in `mode`. `needed` has the bits of others, such as S_IROTH.
+// Returns the widest audience to which `mode` grants all permissions in `needed`. Those are given
+// as the bits of others, such as S_IROTH.
 constexpr Audience audience_with(mode_t needed, mode_t mode) {
   if ((mode & needed) == needed) return Audience::kEverybody;
   return (mode >> 3 & needed) == needed ? Audience::kGroup : Audience::kOwner;

@@ -72,9 +72,10 @@ Status unless_foreign(Status restored, const struct stat& found, mode_t mode, Re
 // The setgid group and the default ACL that a folder gives to new files.
 using Inheritance = std::pair<std::optional<gid_t>, std::string>;
 Result<Inheritance> inheritance_of(int folder, const std::filesystem::path& shown);
-// Whether it gives either; see FolderAccess.
+// Whether the folder is setgid or has a default ACL; see FolderAccess.
 Result<bool> has_chosen_group(int folder, const std::filesystem::path& shown);
-// Who can reach the files in an existing folder, by its mode and those of all folders above it.
+// Returns the audience that can reach the files in an existing folder, by its mode and the modes of
+// all folders above it.
 Result<Audience> audience_within(const std::filesystem::path& folder);
 
 // The permissions of staged files that have no archived metadata. The kernel gives such a file the

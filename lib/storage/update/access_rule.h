@@ -14,7 +14,7 @@
 
 namespace p2p {
 
-// Of a path and the folders above it.
+// A path's audience on each side, narrowed by the folders above the path.
 struct Audiences {
   Audience source = Audience::kEverybody, target = Audience::kEverybody;
   // New bytes must not be written to such a path.
@@ -32,7 +32,7 @@ struct PathAccess {
   Audiences audiences = {};               // after that
 };
 
-// Who can read a file, or reach the files in a folder.
+// Returns the audience that can read a file, or reach the files in a folder.
 Audience audience_of(const struct stat& status);
 
 // `mark` is the path's own at the source. `existing` is the audience_of() what the target has

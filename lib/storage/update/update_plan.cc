@@ -187,7 +187,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_TRY(plan->look_at_folders());
   P2P_SET(plan->surplus_, std::move(surplus));
   P2P_TRY(plan->plan_access());
-  // What replaces a whole folder is a new copy.
+  // --overwrite makes a new copy, so the top folder's mark counts.
   if (options.overwrite && options.placement.private_entries != PrivateEntries::kOpen &&
       has_private_top(content)) {
     plan->folders_.front().limit = mark_of_folder(content, 0);

@@ -27,7 +27,7 @@ class CopyStage {
   // Makes the download the plan's source.
   Status download(copy::Coordinator::Plan& plan);
 
-  // Of all listed objects that are not excluded, if there is a list.
+  // Returns the total size of the listed objects that are not excluded, if the source has a list.
   std::optional<std::uint64_t> listed_bytes() const;
   // After a failure, it keeps what is downloaded.
   Status close(bool has_succeeded) const;

@@ -399,8 +399,7 @@ Status prepare_seed(SeedOptions& options) {
   if (needs_path && options.paths == std::vector<std::string>{"-"})
     return usage_error(
         "--exclude, --exclude-from, --gitignore, --dereference and --archive need a path: stdin "
-        "has no "
-        "file names or metadata");
+        "has no file names or metadata");
   for (const std::string& older : options.older) {
     P2P_ASSIGN(const bool exists, path_exists(older));
     if (!exists) return usage_error(Cause::kNotFound, "--from: ", older, " does not exist");
