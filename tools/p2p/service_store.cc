@@ -51,6 +51,25 @@ bool lies_in(const fs::path& path, const std::string& folder) {
   return path == folder || path.string().starts_with(folder + "/");
 }
 
+// An operator may have removed one of the three, and a backup may lack the lock.
+bool was_store(const fs::path& folder) {
+  const auto is_there = [&](const char* name) {
+    return path_exists(folder / name).value_or(false);
+  };
+  return std::ranges::count_if(std::array{"lock", "contents", "removed"}, is_there) >= 2;
+}
+
+bool may_lie_in_store(const fs::directory_entry& entry, const std::vector<fs::path>& own) {
+  const fs::path name = entry.path().filename();
+  if (name == "lost+found" || name == replica::kFirstPathName) return true;
+
+  std::error_code ignored;
+  if (entry.is_socket(ignored)) return true;
+  const auto is_entry = [&](const fs::path& path) { return fs::equivalent(entry, path, ignored); };
+  return entry.is_regular_file(ignored) &&
+         (name.extension() == ".log" || std::ranges::any_of(own, is_entry));
+}
+
 // ---- mounts ----
 
 struct MountedDisk {
@@ -264,17 +283,17 @@ bool is_store(const fs::path& folder) {
          fs::is_directory(folder / "contents", ignored);
 }
 
-Status check_can_become_store(const fs::path& folder) {
+Status check_can_become_store(const fs::path& folder, const std::vector<fs::path>& own) {
   P2P_ASSIGN(const bool is_present, path_exists(folder));
-  if (!is_present || is_store(folder)) return {};
+  if (!is_present || was_store(folder)) return {};
 
   std::error_code failure;
   for (fs::directory_iterator each(folder, failure), end; !failure && each != end;
        each.increment(failure))
-    if (const fs::path name = each->path().filename();
-        name != "lost+found" && name != replica::kFirstPathName)
+    if (!may_lie_in_store(*each, own))
       return exists_error(folder.string(), " is not a store, and has other files, such as ",
-                          name.string(), "; choose a new folder, like ", (folder / "p2p").string());
+                          each->path().filename().string(), "; choose a new folder, like ",
+                          (folder / "p2p").string());
   if (failure) return system_error("read", folder, failure.value());
   return {};
 }

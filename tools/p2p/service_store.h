@@ -4,6 +4,7 @@
 #include <filesystem>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/result.h"
 #include "doctor/finding.h"
@@ -12,8 +13,10 @@ namespace p2p::cli {
 
 // Whether an agent has run with this folder as its store.
 bool is_store(const std::filesystem::path& folder);
-// Fails if the folder has other files, which must not be handed to the agent.
-Status check_can_become_store(const std::filesystem::path& folder);
+// Fails if the folder has other people's files, which must be neither closed nor handed to the
+// agent. Sockets, logs and the files in `own` are the agent's.
+Status check_can_become_store(const std::filesystem::path& folder,
+                              const std::vector<std::filesystem::path>& own = {});
 // Fails if the service's sandbox cannot be opened for this path.
 Status check_service_can_use(const std::filesystem::path& store);
 

@@ -98,11 +98,12 @@ Result<Bytes> read_manifest(const fs::path& path, const EntryRecord& record) {
 
 // A content's folder starts closed to other users. It gets the mode of its parent once the manifest
 // shows that no file is private. Names, attributes and hashes of private files stay hidden too.
+// It loses an inherited setgid bit, since the service's sandbox refuses any mode with that.
 Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
   const bool is_open = !may_have_private_files(encoded_manifest);
   struct stat parent {};
   if (stat(folder.parent_path().c_str(), &parent) != 0 ||
-      chmod(folder.c_str(), parent.st_mode & (is_open ? 02777 : 02700)) != 0)
+      chmod(folder.c_str(), parent.st_mode & (is_open ? 0777 : 0700)) != 0)
     return system_error("set the mode of", folder, errno);
   return {};
 }

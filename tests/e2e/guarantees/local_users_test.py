@@ -1,23 +1,36 @@
 """What the other users of a host can see by default: nothing of a store, and no secret in the process list."""
 
+import glob
 import grp
 import os
 import pathlib
+import shutil
 import stat
+import subprocess
+import sys
 import unittest
 
 from tests.e2e.guarantees.secrets_test import ID, KEY, PASSWORD
+from tests.e2e.support.builds import Builds
 from tests.kit.harness import USAGE
 from tests.kit.hosts import Host, Hosts
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import wait_until
 
 # These ids have no names.
-USER, SHARED_GROUP = 4001, 4200
+USER, STRANGER, SHARED_GROUP = 4001, 4002, 4200
+
+SYSTEMD_LIBRARY = glob.glob("/usr/lib*/*/systemd/libsystemd-shared-*.so") + glob.glob("/usr/lib*/systemd/libsystemd-shared-*.so")
+# Runs a command under systemd's own filter for RestrictSUIDSGID=yes.
+RESTRICT_SETGID = """import ctypes, os, sys
+assert ctypes.CDLL(sys.argv[1]).seccomp_restrict_suid_sgid() == 0
+os.execv(sys.argv[2], sys.argv[2:])"""
 
 
 @unittest.skipUnless(os.geteuid() == 0, "needs root")
 class Store(Hosts):
+    launcher = Builds.launcher
+
     def setUp(self):
         super().setUp()
         self.binary = self.public_binary()
@@ -36,7 +49,7 @@ class Store(Hosts):
 
     def test_each_start_closes_it(self):
         shared = [SHARED_GROUP, grp.getgrgid(0).gr_gid]
-        cases = [(USER, 0o755, 0o750), (USER, 0o755, 0o750), (USER, 0o2777, 0o2770), (USER, 0o700, 0o700)]
+        cases = [(USER, 0o755, 0o750), (USER, 0o755, 0o750), (USER, 0o2777, 0o770), (USER, 0o700, 0o700)]
         for group, before, after in cases + [(group, 0o775, 0o700) for group in shared]:
             agent = self.start_agent(USER, group, before)
             agent.wait_line(agent.err, lambda line: "an agent with" in line)
@@ -47,6 +60,57 @@ class Store(Hosts):
         self.assert_refused(self.start_agent(0, USER, 0o777), (USAGE, f"sudo chown {USER} "))
         agent = self.start_agent(0, USER, 0o770)
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
+
+    def test_a_folder_with_other_files_is_refused_and_unchanged(self):
+        (store := self.home / f"{USER}-{USER}-755").mkdir()
+        (store / "www").mkdir()
+        self.assert_refused(self.start_agent(USER, USER, 0o755), (USAGE, f"other files, such as www.*{store}/p2p"))
+        self.assertEqual((stat.S_IMODE(store.stat().st_mode), os.listdir(store)), (0o755, ["www"]))
+
+    def test_a_folder_opens_if_nobody_loses_access(self):
+        for number, (mode, names) in enumerate(((0o755, ("lost+found/", "agent.log", "settings", "key")),
+                                                (0o755, ("contents/", "removed/", "notes")),
+                                                (0o755, ("lock", "removed/", "notes")),
+                                                (0o700, ("notes",)))):
+            host = Host(self, f"host{number}")
+            host.store.mkdir(mode)
+            for name in names:
+                (host.store / name).mkdir() if name.endswith("/") else (host.store / name).touch()
+            flags = ()
+            if "key" in names:
+                (host.store / "key").unlink()
+                host.run("keygen", "-o", host.store / "key")
+                flags = ("--config", host.store / "settings", "--cluster-key", host.store / "key")
+            host.start_agent(*flags).agent.stop()
+            self.assertEqual(stat.S_IMODE(host.store.stat().st_mode), mode & 0o750, names)
+
+    @unittest.skipUnless(shutil.which("setfacl"), "needs setfacl")
+    def test_an_inherited_acl_lets_nobody_in(self):
+        for entry, after in ((f"u:{STRANGER}:rx,g::rx", 0o750), (f"g:{SHARED_GROUP}:rx,g::-", 0o700)):
+            host = Host(self, f"host{after:o}")
+            if subprocess.run(["setfacl", "--default", "-m", entry, host.folder]).returncode:
+                self.skipTest("the file system has no ACLs")
+            host.start_agent()
+            listing = subprocess.run(["ls", host.store], user=STRANGER, group=SHARED_GROUP, extra_groups=[], capture_output=True)
+            self.assertNotEqual(listing.returncode, 0, entry)
+            self.assertEqual((stat.S_IMODE(host.store.stat().st_mode), os.listxattr(host.store)), (after, []))
+
+    @unittest.skipUnless(SYSTEMD_LIBRARY, "needs systemd's library")
+    def test_a_setgid_disk_works_in_the_sandbox_of_the_service(self):
+        source = self.random_folder("app", 1000)
+        (source / "deep").chmod(0o2700)
+        sources = self.serve_link(source)[1], self.serve_url(source / "a.bin").url
+        sandbox = self.launcher("sandbox", sys.executable, "-c", RESTRICT_SETGID, SYSTEMD_LIBRARY[0], self.binary)
+        for mode in (0o2755, 0o2700):
+            host = Host(self, f"host{mode:o}")
+            host.store.mkdir()
+            host.store.chmod(mode)
+            host.start_agent(binary=sandbox)
+            for each in sources:
+                host.run("fetch", each, "--store-only")
+            self.assertEqual([entry["state"] for entry in host.listed().values()], ["complete"] * 2)
+            host.run("gc")
+            self.assertEqual(os.listdir(host.store / "contents"), [])
 
     def test_the_folder_of_all_users_is_not_closed(self):
         script = 'mount -t tmpfs none /var/tmp; "$0" agent --store /var/tmp; echo $? $(stat -c %a /var/tmp)'

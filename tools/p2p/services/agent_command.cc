@@ -163,7 +163,9 @@ Status make_parent_folders(const std::filesystem::path& path) {
 }
 
 // Tells the store's failures from the engine's others.
-Status try_store(const std::filesystem::path& store) {
+Status try_store(const std::filesystem::path& store, const AgentDaemonOptions& options) {
+  P2P_TRY(check_may_close(
+      store, {origins().config_file, options.cluster_key, "/proc/self/fd/1", "/proc/self/fd/2"}));
   P2P_TRY(make_parent_folders(store));
   P2P_TRY(engine::Catalog::open(store));
   return {};
@@ -269,7 +271,7 @@ Status AgentDaemon::start() {
   P2P_ASSIGN(config.uniform_prefixes, uniform_prefixes_of(options_));
   if (!config.uniform_prefixes.empty() && options_.cluster_key.empty())
     return usage_error("--uniform-access needs --cluster-key");
-  if (const Status writable = try_store(store_); !writable)
+  if (const Status writable = try_store(store_, options_); !writable)
     return explain_unusable_store(store_, writable.error());
   P2P_TRY(close_store(store_));
   NetworkOptions network = options_;
