@@ -58,6 +58,7 @@ add_executable(p2p
   p2p/replicas/import_command.cc
   p2p/replicas/only_copies.cc
   p2p/replicas/origin_replication.cc
+  p2p/replicas/origin_version.cc
   p2p/replicas/replica_call.cc
   p2p/replicas/replicas_command.cc
   p2p/replicas/replicate_command.cc

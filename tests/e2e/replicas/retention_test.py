@@ -12,6 +12,7 @@ from tests.e2e.replicas.replicas_test import SHORT_GRACE, Cluster
 from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways, free_gossip_port
 from tests.kit.harness import CORRUPT, DISK_FULL, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, http_get, wait_release
+from tests.kit.object_stores import S3
 from tests.kit.ports import reserved_address
 from tests.kit.releases import LAST_RELEASE, VERSIONS
 from tests.kit.waiting import wait_until
@@ -368,6 +369,39 @@ class Drain(Fleet):
         for name in ("app", "build"):
             first.run("replicate", name, "--copies", 1, "--wait")
         first.run("drain")
+
+    def test_a_deleted_path_is_no_copy(self):
+        first = self.holder()
+        first.run("seed", self.source)
+        (self.source / "a.bin").unlink()
+        self.assert_refused(first.start("drain"), (USAGE, "only copy of 1 "))
+        shutil.rmtree(self.source)
+        first.run("drain")
+
+    def test_a_url_is_no_only_copy_while_its_origin_has_that_version(self):
+        first, path = self.holder(), self.source / "a.bin"
+        for has_digest, has_etag in ((False, True), (True, True), (True, False)):
+            origin = self.serve_url(path, etag=has_etag)
+            first.run("fetch", origin.url, "--store-only", "--pin", *(("--sha256", origin.sha256) if has_digest else ()))
+            self.assertEqual(first.run("drain").error_text().count("to compare it"), int(has_digest))
+
+            origin.replace(self.source / "b.bin", has_etag)
+            self.assert_refused(first.start("drain"), (USAGE, "only copy of 1 "))
+            first.run("rm", origin.url)
+
+    def test_a_selection_of_a_prefix_needs_only_its_own_objects(self):
+        first, s3 = self.holder(), self.own(S3({"data/a.bin": b"first", "data/deep/b.bin": b"second", "data/notes": b"third"}))
+        first.env["AWS_ENDPOINT_URL"] = s3.url
+        self.log_in(first, "ann")
+        first.run("fetch", "s3://bucket/data/", "--only", "*.bin", "--store-only", "--pin")
+        s3.files |= {"data/notes": b"changed", "data/added": b"new"}
+        first.run("drain")
+
+        first.env["AWS_SECRET_ACCESS_KEY"] = "wrong"
+        self.assert_refused(first.start("drain"), (USAGE, "(?s)cannot tell whether s3://bucket/data/ .*only copy of 1 "))
+        self.log_in(first, "ann")
+        del s3.files["data/deep/b.bin"]
+        self.assert_refused(first.start("drain"), (USAGE, "only copy of 1 "))
 
     def test_the_pin_of_a_deployment_stops_no_drain(self):
         first = self.holder()

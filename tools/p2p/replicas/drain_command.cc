@@ -57,8 +57,8 @@ Result<int> drain_this_host(const DrainOptions& options) {
   P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   P2P_TRY(replica::check_agent(agent));
   const bool checks_pins = !options.undo && !options.force;
-  std::set<std::string> replicas;
-  if (checks_pins) P2P_TRY(check_pins_have_copies(agent, replicas));
+  std::set<std::string> settled;
+  if (checks_pins) P2P_TRY(check_pins_have_copies(agent, settled));
   const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return std::make_unique<client::Call>(
         callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
@@ -83,7 +83,7 @@ Result<int> drain_this_host(const DrainOptions& options) {
         "interrupted; this host goes on draining until `p2p drain --undo`");
   P2P_TRY(done);
   // The other copies may have gone meanwhile, as when their hosts drain too.
-  if (const Status kept = checks_pins ? check_pins_have_copies(agent, replicas) : Status(); !kept)
+  if (const Status kept = checks_pins ? check_pins_have_copies(agent, settled) : Status(); !kept)
     return kept.error().reworded(kept.error().message,
                                  ". This host takes no replicas until `p2p drain --undo`");
   options.json ? print_json_event(*done) : log_drained(*done);

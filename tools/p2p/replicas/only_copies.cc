@@ -10,8 +10,11 @@
 #include "client/query_client.h"
 #include "client/store_client.h"
 #include "engine/cache/entry_record.h"
+#include "engine/report.h"
 #include "kube/model_folder.h"
 #include "net/sockets/address.h"
+#include "os/state_file.h"
+#include "tools/p2p/replicas/origin_version.h"
 #include "tools/p2p/replicas/replica_call.h"
 
 namespace p2p::cli {
@@ -32,6 +35,13 @@ bool must_outlive_host(const engine::ListedContent& content, const kube::ModelFo
   };
   return std::ranges::any_of(content.owners, is_seed) ||
          (std::ranges::any_of(content.pins, is_lasting) && !models.has_pinned(content.id));
+}
+
+// The agent also reports a path as missing if it cannot read it, and this command may see other
+// mounts than the agent. So both must agree.
+bool is_deleted_path(const engine::ListedContent& content) {
+  return content.problem_kind == engine::problem_name(engine::Problem::Kind::kMissing) &&
+         !content.source.empty() && !may_exist(content.source);
 }
 
 // Judges the peers that trackers list. They list a dead peer for a while, and a host that drains.
@@ -110,20 +120,26 @@ Result<bool> has_other_copy(const client::Client& agent, const Link& link,
 }
 
 Result<std::vector<std::string>> only_copies(const client::Client& agent,
-                                             std::set<std::string>& replicas) {
+                                             std::set<std::string>& settled) {
   const kube::ModelFolder models(std::filesystem::path(agent.status().store).parent_path());
   P2P_ASSIGN(const auto listed, client::list_contents(agent));
   std::optional<OtherHosts> hosts;
   std::vector<std::string> titles;
   for (const engine::ListedContent& content : listed) {
-    if (content.replica) replicas.insert(content.id);
-    const bool has_data = content.bytes_verified > 0 || content.state == "complete";
-    if (replicas.contains(content.id) || !has_data || !must_outlive_host(content, models)) continue;
+    if (content.replica) settled.insert(content.id);
+    const bool has_data =
+        (content.bytes_verified > 0 || content.state == "complete") && !is_deleted_path(content);
+    if (settled.contains(content.id) || !has_data || !must_outlive_host(content, models)) continue;
 
     Link link{id_of_hex<ContentId>(content.id).value_or(ContentId())};
     if (content.access == "link") P2P_SET(link, client::link_of(agent, content.id));
     P2P_ASSIGN(const bool has_copy, has_other_copy(agent, link, hosts));
-    if (!has_copy)
+    if (has_copy) continue;
+
+    P2P_ASSIGN(const bool is_at_origin, is_served_by_origin(agent, content));
+    if (is_at_origin)
+      settled.insert(content.id);
+    else
       titles.push_back(
           absl::StrCat(content.name, " (", content.id.substr(0, kRequestIdDigits), ")"));
   }
@@ -137,8 +153,8 @@ Result<bool> has_other_copy(const client::Client& agent, const Link& link) {
   return has_other_copy(agent, link, hosts);
 }
 
-Status check_pins_have_copies(const client::Client& agent, std::set<std::string>& replicas) {
-  auto titles = only_copies(agent, replicas);
+Status check_pins_have_copies(const client::Client& agent, std::set<std::string>& settled) {
+  auto titles = only_copies(agent, settled);
   if (!titles && titles.error().code == ErrorCode::kInterrupted) return titles.error();
   if (!titles)
     return titles.error().reworded(
