@@ -62,7 +62,7 @@ class ListSession : public agent::PacedSession {
         continue;
       }
       const Listing::Row& row = listing.rows[next_row_];
-      agent::ListedRequest listed{row_of(row.tally, listing.overview)};
+      LinkedRequest listed{{row_of(row.tally, listing.overview)}, row.tally.request->link};
       for (const Location& each : row.locations) listed.hosts.push_back(row_of(each));
       sent += row.locations.size();
       tell_(agent::event_of("request", listed));

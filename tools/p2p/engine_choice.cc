@@ -5,6 +5,7 @@
 #include "agent/socket_path.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
+#include "content/bare_id.h"
 #include "engine/url/sync/checksum_comparison.h"
 #include "net/log.h"
 #include "node/observer.h"
@@ -61,13 +62,13 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     return {};
   }
   if (job.agent && !text.starts_with("p2p:") && !read_link(text))
-    if (const auto found = client::find_content(*job.agent, resolve_request_id(text, job.agent))) {
+    if (const auto found = client::find_content(*job.agent, text)) {
       request.source = engine::StoredSource{found->id.hex()};
       job.is_blob = found->is_blob;
       return {};
     }
-  P2P_ASSIGN(request.source,
-             text != source.text ? read_link(text) : link_or_content(text, options.agent));
+  const bool may_name_content = text == source.text || looks_like_id(text);
+  P2P_ASSIGN(request.source, may_name_content ? link_or_content(text, options) : read_link(text));
   return {};
 }
 

@@ -337,7 +337,7 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   return config;
 }
 
-Result<Link> link_or_content(const std::string& text, const AgentOptions& options) {
+Result<Link> link_or_stored(const std::string& text, const AgentOptions& options) {
   auto link = read_link(text);
   if (link || text == "-" || names_link_file(text) || text.starts_with("p2p:")) return link;
   const auto agent = require_agent(options);

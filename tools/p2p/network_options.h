@@ -95,6 +95,6 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
                                              const std::vector<HostPort>& members_of_link);
 
 // Reads a link, or asks the agent for the link of a name or id that `p2p list` shows.
-Result<Link> link_or_content(const std::string& text, const AgentOptions& options);
+Result<Link> link_or_stored(const std::string& text, const AgentOptions& options);
 
 }  // namespace p2p::cli

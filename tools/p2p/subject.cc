@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "origin/url.h"
+#include "tools/p2p/replicas/replica_call.h"
 
 namespace p2p::cli {
 
@@ -19,8 +20,8 @@ Result<Subject> subject_of(const SubjectOptions& options) {
   P2P_ASSIGN(Job job, plan_job(source, std::move(request), options, AgentUse::kIfCompatible));
   if (is_listed_url(options.subject)) return Subject{{}, std::move(job)};
   const auto* const given = job.request.link();
-  P2P_ASSIGN(Link link, given != nullptr ? Result<Link>(*given)
-                                         : link_or_content(options.subject, options.agent));
+  P2P_ASSIGN(Link link,
+             given != nullptr ? Result<Link>(*given) : link_or_content(options.subject, options));
   return Subject{std::move(link), std::move(job)};
 }
 

@@ -120,15 +120,13 @@ class Setup(Cluster):
         [row] = maker.run("replicas", "--json").json_lines()
         request, content = row["id"][:12], row["content"][:12]
         other = self.worker("b")
-        for host, text in ((maker, request), (other, content)):
-            for command in ("fetch", "link", "pin", "inspect", "verify", "lookup", "grant", "fetch --no-agent", f"deploy {self.folder}/d release"):
-                process = host.start(*command.split(), text)
-                if host is maker and command in ("fetch", "link", "lookup"):
-                    self.assertEqual(process.wait(), OK, command)
-                    continue
-                self.assertNotEqual(process.wait(), OK, command)
-                self.assertIn("`p2p link NAME`", process.error_text(), command)
-        other.run("fetch", maker.run("link", row["name"]).first_line(), "-o", "got")
+        for command in ("link", "inspect", "lookup", "grant", "fetch --no-agent -o direct"):
+            for host, text in ((maker, request), (other, request), (other, content)):
+                host.run(*command.split(), text, *(("--overwrite",) if "-o" in command.split() else ()))
+        for command in ("fetch", "link", "pin", "inspect", "verify", "lookup", "grant", "fetch --no-agent", f"deploy {self.folder}/d release"):
+            process = other.start(*command.split(), "0123456789ab")
+            self.assertNotEqual(process.wait(), OK, command)
+            self.assertIn("`p2p link NAME`", process.error_text(), command)
         other.run("deploy", self.folder / "d", "release", content)
         self.assertIn(row["content"], other.run("deploy", self.folder / "d", "path", content, "--no-agent").first_line())
 

@@ -77,6 +77,33 @@ class Commands(Cluster):
         super().setUp()
         self.start_tracker()
 
+    def test_an_id_works_on_hosts_without_a_copy(self):
+        holder, other = self.holder(), self.host(agent=True)
+        self.ci_run("seed", self.source, "--copies", 1)
+        row = self.rows()["app"]
+        shown = row["id"][:12]
+        self.assertIn(holder.address, [peer.get("peer") for peer in other.run("lookup", shown, "--json").json_lines()])
+        self.assert_fetchable(other.run("link", shown).first_line())
+        self.assert_fetchable(shown)
+        other.run("fetch", shown, "-o", other.got)
+        self.assert_files(self.source, other.got)
+
+    def test_an_id_works_for_a_link_with_a_secret(self):
+        self.holder()
+        link = self.publisher.start("seed", self.source).first_line()
+        self.assertIn("#", link)
+        self.ci_run("replicate", link, "--copies", 1, "--wait")
+        other = self.host(agent=True)
+        listed = other.run("replicas", "--json").first_line()
+        self.assertNotIn(link.split("#")[1], listed)
+        other.run("fetch", json.loads(listed)["id"], "-o", other.got)
+        self.assert_files(self.source, other.got)
+
+    def test_the_id_of_a_url_leads_to_its_name(self):
+        holder, origin = self.holder(), self.serve_url(self.source / "a.bin")
+        holder.run("replicate", origin.url, "--copies", 1, "--wait")
+        self.assert_refused(holder.start("fetch", self.rows()[origin.url]["id"]), (USAGE, f"use its name, {origin.url}"))
+
     def test_seed_ends_when_the_copies_are_spread_over_zones(self):
         hosts = [self.holder("--zone", zone, *SHORT_GRACE) for zone in "aaabc"]
         link = self.ci_run("seed", self.source, "--copies", 3).first_line()
@@ -454,6 +481,15 @@ class Gossip(Cluster):
             self.wait_copies(hosts, 2)[0].agent.stop(signal.SIGKILL)
         self.wait_copies(hosts, 2)
         self.assert_fetchable(link)
+
+    def test_an_id_works_on_a_member_without_a_copy(self):
+        hosts = self.members(2)
+        self.ci_run("seed", self.source, "--copies", 1)
+        other, = set(hosts) - set(self.wait_copies(hosts, 1))
+        shown = self.rows()["app"]["id"][:12]
+        self.publisher.run("fetch", other.run("link", shown).first_line(), "-o", "got", *self.key_flags)
+        other.run("fetch", shown, "-o", other.got)
+        self.assert_files(self.source, other.got)
 
     def test_one_agent_is_its_own_planner(self):
         host, = self.members(1)

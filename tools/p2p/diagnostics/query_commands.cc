@@ -39,8 +39,7 @@ Result<Link> link_of_query(const QueryOptions& options, bool is_lookup,
                            const std::optional<client::Client>& agent) {
   if (!is_lookup && options.link.empty()) return Link();
   P2P_ASSIGN(const std::string text, read_link_text(options.link));
-  if (!is_meant_as_name_link(text))
-    return link_or_content(resolve_request_id(text, agent), options.agent);
+  if (!is_meant_as_name_link(text)) return link_or_content(text, options);
   P2P_ASSIGN(const NameLink name, read_name_link(text));
   if (is_lookup)
     return resolve_name(name, 0, options, agent, from_seconds(options.timeout_seconds));

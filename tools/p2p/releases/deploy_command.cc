@@ -21,6 +21,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/releases/deploy_options.h"
+#include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 #include "tools/p2p/transfer/fetch_progress.h"
@@ -67,7 +68,7 @@ Result<NamedRelease> read_release(const DeployCommandOptions& options,
         ids, [&](const ContentId& id) { return !id.hex().starts_with(bare) || !folder.has(id); });
     if (ids.size() == 1) return NamedRelease{*ids.begin(), std::nullopt};
   }
-  P2P_ASSIGN(const Link link, is_prefix ? link_or_content(bare, options.agent) : read_link(text));
+  P2P_ASSIGN(const Link link, is_prefix ? link_or_content(bare, options) : read_link(text));
   return NamedRelease{link.content, link};
 }
 
@@ -141,7 +142,8 @@ class DeployRun {
     if (must_fetch && options_.pin && !backend.uses_agent)
       return unreachable_error(Cause::kNoAgent, "--pin needs an agent; start one, or omit --pin");
     if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
-      const auto found = link_or_content(named.id.hex(), options_.agent);
+      const auto found = must_fetch ? link_or_content(named.id.hex(), options_)
+                                    : link_or_stored(named.id.hex(), options_.agent);
       if (!found && must_fetch)
         return backend.uses_agent
                    ? found.error()
@@ -181,7 +183,7 @@ class DeployRun {
     release::Supply supply{chosen ? *chosen : release::Backend(), Link{id}};
     std::optional<Link> known;
     if (supply.backend.uses_agent)
-      if (const auto stored = link_or_content(id.hex(), options_.agent)) known = *stored;
+      if (const auto stored = link_or_stored(id.hex(), options_.agent)) known = *stored;
     P2P_TRY(check_access(chosen, known, options_));
 
     if (known) {

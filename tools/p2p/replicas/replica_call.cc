@@ -1,7 +1,6 @@
 #include "tools/p2p/replicas/replica_call.h"
 
 #include <algorithm>
-#include <set>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -9,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "agent/socket_path.h"
 #include "base/counted.h"
+#include "base/hex_id.h"
 #include "base/local_time.h"
 #include "base/units.h"
 #include "client/store_client.h"
@@ -60,6 +60,43 @@ Result<Listing> run_listing(const nlohmann::json& request,
   P2P_ASSIGN(listing.cluster, client::decode_response<agent::ClusterSummary>(
                                   run_call(start, options, agent, members, on_event)));
   return listing;
+}
+
+struct LinkedListing {
+  std::vector<replica::LinkedRequest> requests;
+  std::vector<agent::ListedAgent> hosts;
+  agent::ClusterSummary cluster;
+};
+
+// Null if there is none. Several requests may keep one content, under different secrets.
+Result<const replica::LinkedRequest*> request_with_id(const LinkedListing& listing,
+                                                      const std::string& prefix) {
+  const replica::LinkedRequest* best = nullptr;
+  for (const replica::LinkedRequest& row : listing.requests) {
+    if (!row.id.starts_with(prefix) && !row.content.starts_with(prefix)) continue;
+    if (best != nullptr && best->content != row.content)
+      return usage_error("several requests have an id that begins with ", prefix,
+                         "; pass the whole id from `p2p replicas --json`");
+    if (best == nullptr || row.complete > best->complete) best = &row;
+  }
+  return best;
+}
+
+// The requester's trackers may have been replaced since, and a request names no members.
+Link link_in_cluster(const ContentId& content, const std::string& of_request,
+                     const std::optional<client::Client>& agent) {
+  if (agent)
+    if (auto stored = client::link_of(*agent, content.hex())) return *std::move(stored);
+
+  Link link = Link::parse(of_request).value_or(Link());
+  link.content = content;
+  if (!agent) return link;
+
+  const agent::AgentStatus& status = agent->status();
+  add_addresses(link.trackers, status.trackers);
+  if (status.gossip) add_addresses(link.members, {*status.gossip});
+  add_addresses(link.members, status.join);
+  return link;
 }
 
 void log_withdrawal(const agent::ReplicateResult& result) {
@@ -190,25 +227,39 @@ Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                      replica::replicas_service, options, agent, members);
 }
 
-std::string resolve_request_id(const std::string& text,
-                               const std::optional<client::Client>& agent) {
-  if (!agent || !looks_like_id(text)) return text;
-  if (const auto stored = client::find_content(*agent, text);
-      stored || stored.error().cause != Cause::kNotFound)
-    return text;
+Result<std::optional<Link>> link_of_request(const std::string& text, const NetworkOptions& options,
+                                            const std::optional<client::Client>& agent) {
+  const std::optional<Link> none;
+  if (!looks_like_id(text)) return none;
+  if (agent)
+    if (const auto stored = client::find_content(*agent, text);
+        stored || stored.error().cause != Cause::kNotFound)
+      return none;
+  if (!check_can_replicate(options, agent)) return none;
 
-  const NetworkOptions options;
-  if (!check_can_replicate(options, agent)) return text;
-  const auto listing = list_requests(options, agent);
-  if (!listing) {
-    net::log_warn("cannot look for a request with the id ", text, ": ", listing.error().message);
-    return text;
-  }
+  const auto listing =
+      run_listing<LinkedListing>(agent::ReplicasRequest{with_tracker_ports(options.trackers)},
+                                 replica::replicas_service, options, agent, {});
+  if (!listing)
+    return listing.error().prefixed("cannot look for replicas with the id " + text + ": ");
+  P2P_ASSIGN(const replica::LinkedRequest* const request, request_with_id(*listing, text));
+  if (request == nullptr) return none;
 
-  std::set<std::string> contents;
-  for (const agent::ListedRequest& row : listing->requests)
-    if (row.id.starts_with(text) && !row.content.empty()) contents.insert(row.content);
-  return contents.size() == 1 ? *contents.begin() : text;
+  const auto content = id_of_hex<ContentId>(request->content);
+  if (!content)
+    return usage_error(text, " is the id of a URL or an image, which has no link; use its name, ",
+                       request->name);
+  return std::optional(link_in_cluster(*content, request->link, agent));
+}
+
+Result<Link> link_or_content(const std::string& text, const NetworkOptions& options) {
+  auto link = link_or_stored(text, options.agent);
+  if (link || !looks_like_id(text) || link.error().code != ErrorCode::kMalformed) return link;
+
+  std::optional<client::Client> agent;
+  if (auto found = require_agent(options.agent)) agent = *std::move(found);
+  P2P_ASSIGN(const auto requested, link_of_request(text, options, agent));
+  return requested ? *requested : link;
 }
 
 Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,

@@ -53,15 +53,19 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
 Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
                                             const std::optional<client::Client>& agent,
                                             const std::vector<HostPort>& members = {});
-// A signed request, or a name's, has another id than its content. If `text` is a prefix of such an
-// id, and names nothing in the agent's store, returns the content's id. Otherwise returns `text`.
-std::string resolve_request_id(const std::string& text, const std::optional<client::Client>& agent);
 Result<agent::ClusterListing> read_hosts(agent::HostsRequest query, const NetworkOptions& options,
                                          const std::optional<client::Client>& agent);
 // The requests and the hosts.
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,
                                          const std::optional<client::Client>& agent,
                                          const std::vector<HostPort>& members);
+
+// The link for an id that `p2p replicas` shows. Nothing if `text` is no such id, or names a content
+// of the agent. Blocks.
+Result<std::optional<Link>> link_of_request(const std::string& text, const NetworkOptions& options,
+                                            const std::optional<client::Client>& agent);
+// Reads a link, or finds that of a name or id in `p2p list`, or of an id in `p2p replicas`.
+Result<Link> link_or_content(const std::string& text, const NetworkOptions& options);
 
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {

@@ -207,7 +207,7 @@ Result<int> print_grant(const GrantOptions& given) {
     return usage_error("CONTENT is required, unless you pass --list");
   if (options.lists) return list_grants(options);
   if (options.revokes) return revoke_grant(options);
-  P2P_ASSIGN(const Link link, link_or_content(options.content, options.agent));
+  P2P_ASSIGN(const Link link, link_or_content(options.content, options));
   P2P_ASSIGN(const Link grant, grant_of(link, options));
   const agent::GrantId id = agent::id_of_grant(*grant.secret);
   if (!options.json && !id.is_shared()) net::log_info("created grant " + id.hex());

@@ -259,7 +259,8 @@ Result<int> remove_contents(const StoreFlags& options) {
 
 Result<int> print_links(const StoreFlags& options) {
   return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const Link link, client::link_of(agent, resolve_request_id(content, agent)));
+    P2P_ASSIGN(const auto requested, link_of_request(content, {}, agent));
+    P2P_ASSIGN(const Link link, requested ? *requested : client::link_of(agent, content));
     const std::string text = link.to_string();
     options.json ? print_json({{"id", link.content.hex()}, {"link", text}}) : print(text + "\n");
     return {};

@@ -29,6 +29,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/kept_manifests.h"
 #include "tools/p2p/progress_line.h"
+#include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/subject.h"
 #include "tools/p2p/transfer/fetch_progress.h"
@@ -283,7 +284,7 @@ Result<int> inspect(const InspectOptions& options) {
 
   std::error_code ignored;
   const bool is_stored_content =
-      !std::filesystem::exists(text, ignored) && link_or_content(text, options.agent);
+      !std::filesystem::exists(text, ignored) && link_or_content(text, options);
   if (is_stored_content) return inspect_link(options);
 
   auto code = inspect_path(options);

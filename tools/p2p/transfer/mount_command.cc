@@ -20,6 +20,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/joined_cluster.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/transfer/concurrent_mount.h"
 #include "tools/p2p/transfer/fetch_progress.h"
 #include "tools/p2p/transfer/private_archive.h"
@@ -218,7 +219,7 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
       return usage_error(
           "--cache and --agent cannot be combined: a mount through the agent uses its store");
     if (std::holds_alternative<engine::StoredSource>(job.request.source))
-      P2P_SET(job.request.source, link_or_content(options.source.text, options.agent));
+      P2P_SET(job.request.source, link_or_content(options.source.text, options));
     const auto* const link = job.request.link();
     if (link != nullptr && needs_key_of_agent(*link, options))
       net::log_warn(
