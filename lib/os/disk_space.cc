@@ -22,6 +22,18 @@ std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path) {
                    space.f_files > 0 ? std::optional<std::uint64_t>(space.f_favail) : std::nullopt};
 }
 
+std::uint64_t disk_bytes_of(const std::filesystem::path& tree) {
+  std::uint64_t bytes = 0;
+  std::error_code failure;
+  for (std::filesystem::recursive_directory_iterator each(tree, failure), end;
+       !failure && each != end; each.increment(failure)) {
+    struct stat status {};
+    if (lstat(each->path().c_str(), &status) == 0 && S_ISREG(status.st_mode))
+      bytes += static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
+  }
+  return bytes;
+}
+
 std::string disk_id(const std::filesystem::path& path) {
   struct stat status {};
   std::string boot;

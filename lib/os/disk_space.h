@@ -17,6 +17,9 @@ struct DiskSpace {
 // Nothing if the path is missing, or its file system reports no size.
 std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
 
+// What the tree takes of the disk: its files may have holes. As far as it can be read.
+std::uint64_t disk_bytes_of(const std::filesystem::path& tree);
+
 // Tells the local file systems of all running machines apart, also those of clones. Any other
 // file system may show the files of another, and has the id kSharedDisk.
 inline constexpr const char* kSharedDisk = "shared";

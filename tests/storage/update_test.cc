@@ -1,4 +1,5 @@
 // A store that updates an existing target.
+#include <fcntl.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -128,6 +129,75 @@ TEST_CASE("an update deletes only when asked, and only what the patterns select"
   CHECK(must_place(sample, target, updating(true)).counts == UpdateCounts{0, 0, 0, 2});
   CHECK(fs::remove_all(target / "lost+found") == 2);
   CHECK(snapshot(target) == snapshot(source));
+}
+
+TEST_CASE("--delete-before deletes nothing if the file system cannot hold the content's names") {
+  const TempFolder temp;
+  for (const char* name : {"source/File", "source/file", "target/extra"})
+    write_file(temp / name, name);
+  const Snapshot before = snapshot(temp / "target");
+
+  StoreOptions options = updating(true);
+  options.placement.deletes_before = true;
+  options.tells_names_apart = [](const fs::path&) { return false; };
+  const Error refused = error_of(place(sample_of(temp / "source"), temp / "target", options));
+  CHECK(contains(refused.message, "cannot hold both"));
+  CHECK(snapshot(temp / "target") == before);
+}
+
+TEST_CASE("--delete-before counts the space of an unfinished download") {
+  constexpr std::size_t kFileBytes = 3 * 1024 * 1024;
+  const TempFolder temp;
+  write_file(temp / "source/new", std::string(kFileBytes, 'n'));
+  const Sample sample = sample_of(temp / "source");
+  fs::create_directory(temp / "disk");
+  StoreOptions options = updating(true);
+  options.placement.deletes_before = true;
+
+  CHECK(in_child([&] {
+          mount_memory(temp / "disk", "size=4m");
+          const fs::path target = temp / "disk/target";
+          fs::create_directory(target);
+          {
+            const auto store = Store::open(sample.manifest, sample.id, target, options).value();
+            for (ChunkIndex i = 1; i < sample.count(); ++i)
+              expect(store->write_chunk(i, sample.chunks[i]).has_value(), "a write failed");
+          }
+          const auto placed = place(sample, target, options);
+          expect(placed.has_value(), placed ? "" : placed.error().message);
+        }) == "");
+}
+
+TEST_CASE("an overwrite leaves a folder alone that it cannot search for excluded files") {
+  const TempFolder temp;
+  write_file(temp / "source/main", "new");
+  Sample sample = sample_of(temp / "source");
+  Manifest manifest = *sample.manifest;
+  manifest.excludes = {".env"};
+  sample.manifest = std::make_shared<const Manifest>(manifest);
+  write_file(temp / "target/.env", "production");
+  fs::permissions(temp.path(), fs::perms::all);
+  fs::permissions(temp / "target", fs::perms(0300));
+
+  CHECK(in_child([&] {
+          become_nobody();
+          StoreOptions options = restoring();
+          options.overwrite = true;
+          const auto placed = place(sample, temp / "target", options);
+          expect(!placed && contains(placed.error().message, "is not replaced"), "no refusal");
+        }) == "");
+  fs::permissions(temp / "target", fs::perms::owner_all);
+  CHECK(read_file(temp / "target/.env") == "production");
+}
+
+TEST_CASE("an exclude with too many readings leaves the others theirs") {
+  const TempFolder temp;
+  for (const char* name : {"web/logs/today", "web/extra", "abcdef"}) write_file(temp / name, "old");
+  const Fd target(open(temp.path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+
+  const SurplusRules rules{.excludes = {"a**b**c**d**e**f", "logs/today"}};
+  const auto surplus = find_surplus({Manifest::Root::kFolder, "app"}, rules, target, temp.path());
+  CHECK(surplus.value().all == std::vector<std::string>{"web/extra"});
 }
 
 TEST_CASE("an update replaces a folder with files in it only with --delete") {

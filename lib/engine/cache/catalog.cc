@@ -18,6 +18,7 @@
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
+#include "os/disk_space.h"
 #include "os/on_threads.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -116,18 +117,6 @@ std::uint64_t allocated_bytes(const std::string& path) {
 }
 
 }  // namespace
-
-std::uint64_t disk_bytes_of(const fs::path& tree) {
-  std::uint64_t bytes = 0;
-  std::error_code failure;
-  for (fs::recursive_directory_iterator each(tree, failure), end; !failure && each != end;
-       each.increment(failure)) {
-    struct stat status {};
-    if (lstat(each->path().c_str(), &status) == 0 && S_ISREG(status.st_mode))
-      bytes += static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
-  }
-  return bytes;
-}
 
 Result<Catalog> Catalog::open(const fs::path& folder) {
   Catalog catalog;

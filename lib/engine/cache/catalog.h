@@ -27,6 +27,7 @@
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
 #include "engine/cache/entry_record.h"
+#include "os/disk_space.h"
 #include "os/rooted.h"
 #include "storage/files/file_set.h"
 #include "storage/records/file_index.h"
@@ -66,8 +67,7 @@ struct Found {
   std::uint64_t overhead_bytes = 0;  // see Catalog::overhead_of()
 };
 
-// What the tree takes of the disk: its files may have holes. As far as it can be read.
-std::uint64_t disk_bytes_of(const std::filesystem::path& tree);
+using p2p::disk_bytes_of;
 
 class Catalog {
  public:

@@ -51,6 +51,11 @@ Result<std::string> why_not_swapped(const StoreJob& job) {
     return std::string();
 
   const Fd folder(open(job.target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!folder && !is_missing_or_other(errno)) {
+    const Error why = system_error("open", job.target, errno);
+    return why.reworded(why.message,
+                        "; it is not replaced, since it may have files that must stay");
+  }
   if (!folder || is_mount_point(folder.get())) return std::string();
   if (is_empty) return std::string("the source has no files");
 

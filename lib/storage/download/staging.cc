@@ -90,15 +90,18 @@ void Staging::open_placed(const Bitfield& present, std::shared_ptr<FileSet> file
   on_placed(std::move(files));
 }
 
+Status Staging::check_file_system(const std::vector<bool>& created) {
+  P2P_TRY(check_names());
+  return probe_file_system(partial_, *job_.manifest, created, job_.restore_job, job_.target);
+}
+
 Status Staging::open(StagingPlan plan) {
   plan_ = std::move(plan);
   resumed_ |= plan_.present;
   twins_ = twin_chunks(*job_.manifest, plan_.links);
   P2P_TRY(partial_.claim(job_.content, job_.options.keeps_links));
   if (job_.options.edition != 0) P2P_TRY(partial_.claim_edition(job_.options.edition));
-  P2P_TRY(check_names());
-  P2P_TRY(
-      probe_file_system(partial_, *job_.manifest, plan_.created, job_.restore_job, job_.target));
+  P2P_TRY(check_file_system(plan_.created));
   if (job_.restores() && !plan_.inherits_acls) remove_acls(partial_.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!job_.options.resumes || (job_.options.proofs && partial_.may_be_unsynced()))

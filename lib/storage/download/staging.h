@@ -67,6 +67,8 @@ class Staging final : public ChunkReader {
 
   // As PartialFolder::open().
   Status lock(const Fd& parent, const std::filesystem::path& shown, const std::string& name);
+  // Fails if the file system cannot hold these entries, whatever its space. open() checks that too.
+  Status check_file_system(const std::vector<bool>& created);
   // Finds what an earlier fetch has left, and checks the space for the rest.
   Status open(StagingPlan plan);
   // In place of both, for a target that has these chunks and needs no others.

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "crypto/digest.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
@@ -63,7 +64,9 @@ class UpdatePlacer final : public Placer {
     const auto is_full = [&] { return !opened && opened.error().code == ErrorCode::kDiskFull; };
     const bool deletes_before = job_.options.placement.deletes_before && !plan_->may_leak();
     if (deletes_before && (opened || is_full())) {
-      P2P_TRY(delete_first());
+      // A disk without a block for the partial folder cannot be probed yet.
+      if (opened) P2P_TRY(staging.check_file_system(entries_to_stage(*plan_)));
+      P2P_TRY(delete_first(opened ? disk_bytes_of(staging.partial().path()) : 0));
       if (!opened) opened = staging.lock(parent_, shown_parent_, name);
     }
     if (opened) opened = staging.open(staging_plan());
@@ -178,15 +181,41 @@ class UpdatePlacer final : public Placer {
             .present_files = present_files_};
   }
 
-  Status delete_first() {
+  // 0 if the file system does not tell its space.
+  std::uint64_t lacking_bytes(std::uint64_t needed) const {
+    const auto disk = disk_space_at(shown_parent_);
+    return disk ? needed - std::min(needed, disk->free_bytes) : 0;
+  }
+
+  // Also without `checks_space`, whose callers check only after the deletion.
+  Status check_deletion_suffices(std::uint64_t needed) const {
+    if (lacking_bytes(needed) == 0) return {};
+
+    const std::uint64_t outdated = outdated_bytes(*plan_);
+    const std::uint64_t freed = surplus_bytes(*plan_) + outdated - std::min(outdated, kRecordBytes);
+    if (needed <= freed) return {};
+    if (job_.options.make_space) job_.options.make_space(job_.target, needed - freed);
+
+    const std::uint64_t lacking = lacking_bytes(needed - freed);
+    if (lacking == 0) return {};
+    return disk_full_error("no space for ", job_.target.string(), ": ", format_bytes(lacking),
+                           " more is needed even without the old files, so nothing was deleted; "
+                           "free some space and run the same command again");
+  }
+
+  // The `staged_bytes` of an earlier download are either resumed or freed.
+  Status delete_first(std::uint64_t staged_bytes) {
+    const std::uint64_t all = staging_plan().space.bytes(job_, Bitfield(job_.zeros.size()));
+    const std::uint64_t needed = all - std::min(all, staged_bytes);
+    P2P_TRY(check_deletion_suffices(needed));
+
     present_files_->keep_no_descriptors();
     P2P_TRY(delete_surplus(*plan_, *target_folders_));
     plan_->on_surplus_deleted();
 
-    const std::uint64_t needed = staging_plan().space.bytes(job_, Bitfield(job_.zeros.size()));
-    const auto disk = disk_space_at(shown_parent_);
-    if (!disk || needed <= disk->free_bytes) return {};
-    return delete_outdated(*plan_, *target_folders_, needed - disk->free_bytes + kRecordBytes);
+    const std::uint64_t lacking = lacking_bytes(needed);
+    return lacking == 0 ? Status()
+                        : delete_outdated(*plan_, *target_folders_, lacking + kRecordBytes);
   }
 
   // Completes each file that an update replaces with the chunks that its old version has.

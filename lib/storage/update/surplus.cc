@@ -78,6 +78,16 @@ std::string top_of_surplus(const Manifest& manifest, const std::string& path) {
   return path.substr(0, end);
 }
 
+// A receiver refuses no pattern of a content. One that has too many readings protects only what it
+// matches itself, and the others keep theirs.
+std::vector<DoubtfulExclude> doubts_about_source(std::vector<std::string> excludes,
+                                                 const ExcludeTop& top) {
+  std::erase_if(excludes, [](const std::string& each) {
+    return !each.starts_with('!') && !without_inner_double_stars(each);
+  });
+  return doubts_about(excludes, top).value_or({});
+}
+
 class SurplusSearch {
  public:
   SurplusSearch(const Manifest& manifest, PartFilter filter, NamePatterns excepted,
@@ -258,7 +268,7 @@ Result<Surplus> find_surplus(const Manifest& manifest, const SurplusRules& rules
   P2P_ASSIGN(std::vector<DoubtfulExclude> doubts, doubts_about(rules.unmatched, top));
   doubts.insert(doubts.end(), rules.doubts.begin(), rules.doubts.end());
   search.own_doubts = ExcludeCheck(doubts);
-  search.source_doubts = ExcludeCheck(doubts_about(rules.excludes, top).value_or({}));
+  search.source_doubts = ExcludeCheck(doubts_about_source(rules.excludes, top));
 
   P2P_TRY(search.search(target, "", 0));
   for (const Entry& entry : manifest.entries) search.own_doubts.add_harmless(entry.path, false);

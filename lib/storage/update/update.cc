@@ -7,6 +7,7 @@
 
 #include <cerrno>
 #include <cstdio>
+#include <map>
 #include <optional>
 #include <utility>
 
@@ -274,22 +275,37 @@ Status delete_outdated(const UpdatePlan& plan, TargetFolders& folders, std::uint
   return {};
 }
 
+// A file's space is freed with its last name.
+std::uint64_t surplus_bytes(const UpdatePlan& plan) {
+  Looker looker(plan.root().get(), plan.shown_root());
+  std::map<ino_t, nlink_t> names;
+  std::uint64_t blocks = 0;
+  for (const std::string& path : plan.surplus().all) {
+    const bool is_folder = path.ends_with('/');
+    const FileStatus status = looker.look(path.substr(0, path.size() - is_folder)).value_or({});
+    if (!status) continue;
+    if (is_folder || status->st_nlink == 1 || ++names[status->st_ino] == status->st_nlink)
+      blocks += static_cast<std::uint64_t>(status->st_blocks);
+  }
+  return blocks * S_BLKSIZE;
+}
+
+std::uint64_t outdated_bytes(const UpdatePlan& plan) {
+  std::uint64_t blocks = 0;
+  for (const std::size_t entry : plan.outdated_files())
+    blocks += static_cast<std::uint64_t>(plan.found(entry).st_blocks);
+  return blocks * S_BLKSIZE;
+}
+
 Status with_deletion_advice(const UpdatePlan& plan, Status outcome) {
   const bool has_deleted = plan.placement().deletes_before && !plan.may_leak();
   if (outcome || outcome.error().code != ErrorCode::kDiskFull || has_deleted) return outcome;
 
-  Looker looker(plan.root().get(), plan.shown_root());
-  std::uint64_t blocks = 0;
-  for (const std::string& path : plan.surplus().all) {
-    const FileStatus status = path.ends_with('/') ? FileStatus() : looker.look(path).value_or({});
-    if (status && status->st_nlink == 1) blocks += static_cast<std::uint64_t>(status->st_blocks);
-  }
-  for (const std::size_t entry : plan.outdated_files())
-    blocks += static_cast<std::uint64_t>(plan.found(entry).st_blocks);
-  if (blocks == 0) return outcome;
+  const std::uint64_t bytes = surplus_bytes(plan) + outdated_bytes(plan);
+  if (bytes == 0) return outcome;
 
   return outcome.error().reworded(
-      outcome.error().message, ". The old files take ", format_bytes(blocks * S_BLKSIZE),
+      outcome.error().message, ". The old files take ", format_bytes(bytes),
       ", and stay until the new ones are complete; to delete them first, pass --delete-before",
       plan.may_leak() ? " with --private keep or --private open" : "");
 }

@@ -21,6 +21,9 @@ Status sync_staged(const UpdatePlan& plan, const StagedTree& staged);
 // Deletes the surplus whose paths begin with `prefix`, one name at a time: a folder that has got a
 // new file stays.
 Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix = {});
+// The disk space that deleting the surplus, or all outdated files, would free.
+std::uint64_t surplus_bytes(const UpdatePlan& plan);
+std::uint64_t outdated_bytes(const UpdatePlan& plan);
 // Deletions come last even on a full disk, so that a failed download takes nothing away. Adds the
 // way round to such an error.
 Status with_deletion_advice(const UpdatePlan& plan, Status outcome);

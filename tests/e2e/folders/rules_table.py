@@ -128,6 +128,8 @@ DELETES = (
               gives({"2": NEXT_SHARD}), disk=4 * MIB + 8192),
     Situation("--delete-before keeps outdated files if the disk is too small anyway", {"1": NEXT_SHARD, "2": LAST_SHARD},
               {"1": SHARD}, MAKE_ROOM, refused(DISK_FULL), disk=3 * MIB),
+    Situation("--delete-before keeps extra files if the disk is too small anyway", {"2": NEXT_SHARD, "3": LAST_SHARD},
+              {"1": SHARD}, MAKE_ROOM, refused(DISK_FULL, "nothing was deleted"), disk=3 * MIB),
     Situation("--delete-before takes no room from excluded files", {"2": NEXT_SHARD}, {"own": SHARD}, MAKE_ROOM, refused(DISK_FULL), disk=3 * MIB,
               sent_with=exclude("own")),
     Situation("--delete-before keeps the mode and owner of an outdated file", {"1": NEXT_SHARD},
