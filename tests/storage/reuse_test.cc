@@ -250,16 +250,14 @@ class BadSector : public MemoryContent {
 
 }  // namespace
 
-TEST_CASE("of an old content with an unreadable byte all but its strip is found, where it may be") {
+TEST_CASE("of an old content with an unreadable byte all but its strip is found") {
   const std::string strip(kStripBytes, 'a'), good = random_text(2'000'000, 11);
   const std::string other = random_text(500'000, 12);
   const auto bad = std::make_shared<BadSector>(strip + good, 5'000'000);
   const auto sound = in_memory(other);
-  OldContents strict({{bad->layout(), bad}, {sound->layout(), sound}});
-  CHECK(error_of(strict.index_groups({})).code == ErrorCode::kIo);
   const auto lenient = std::make_shared<OldContents>(
       std::vector<OldSource>{{bad->layout(), bad}, {sound->layout(), sound}});
-  succeed(lenient->index_groups({}, Unreadable::kPassedOver));
+  succeed(lenient->index_groups({}));
   const MemoryContent content(other + good);
   auto outline = make_outline(content.layout(), content, {});
   REQUIRE(outline.has_value());
@@ -269,13 +267,13 @@ TEST_CASE("of an old content with an unreadable byte all but its strip is found,
   check_fills(*plan, content);
 }
 
-TEST_CASE("groups that cannot be read again are passed over where they may be") {
+TEST_CASE("groups that cannot be read again are passed over") {
   const auto old = in_memory(random_text(500'000, 13));
   OldContents contents({{old->layout(), old}});
   succeed(contents.index_groups({}));
   old->fail();
-  CHECK(error_of(contents.index_segments({})).code == ErrorCode::kIo);
-  succeed(contents.index_segments({}, Unreadable::kPassedOver));
+  succeed(contents.index_segments({}));
+  CHECK(!contents.find_segment(segments_of(bytes_of(random_text(500'000, 13))).front()));
 }
 
 namespace {

@@ -38,10 +38,6 @@ void OldSearch::close() {
   sources_.clear();
 }
 
-Unreadable OldSearch::unreadable() const {
-  return need_ == Need::kRequired ? Unreadable::kFails : Unreadable::kPassedOver;
-}
-
 void OldSearch::add(OpenOldSources open, Need need) {
   if (need == Need::kRequired) need_ = need;
   ++opening_;
@@ -96,7 +92,7 @@ void OldSearch::index() {
   if (missing == 0) return finish_without_search();
 
   const auto job = [this, stop = stop_indexing_.get_token()] {
-    return old_->index_groups({.stop = stop}, unreadable(), planned_.unkept);
+    return old_->index_groups({.stop = stop}, planned_.unkept);
   };
   net::run_job_by(work_, job, [this](const Status& indexed) {
     if (stop_.stop_requested()) return;
@@ -188,8 +184,8 @@ void OldSearch::want_details() {
     segments_ready_ = true;
     return on_details();
   }
-  const auto job = [old = old_, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
-    return old->index_segments({.stop = stop}, unreadable);
+  const auto job = [old = old_, stop = stop_indexing_.get_token()] {
+    return old->index_segments({.stop = stop});
   };
   net::run_job_by(work_, job, [this](const Status& indexed) {
     if (stop_.stop_requested()) return;

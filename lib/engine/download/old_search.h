@@ -34,8 +34,8 @@ class OldSearch {
     std::shared_ptr<const PrefixPlan> prefixes = nullptr;  // null if no chunk has one
   };
 
-  // What comes of older contents that cannot be read: `failed` is told, or what can be is searched.
-  // Optional ones are not looked at any closer where hardly a group is found.
+  // A required content that cannot be opened fails the search. Files that cannot be read later on
+  // only cost bytes. Optional ones are not looked at any closer where hardly a group is found.
   enum class Need { kRequired, kOptional };
 
   OldSearch(Work work, std::function<void(const Error&)> failed);
@@ -63,7 +63,6 @@ class OldSearch {
   void on_details();
   void finish(std::shared_ptr<const ReusePlan> plan);
   void finish_without_search();
-  Unreadable unreadable() const;
 
   const Work work_;
   const std::function<void(const Error&)> failed_;

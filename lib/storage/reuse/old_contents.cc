@@ -50,8 +50,7 @@ std::vector<OldContents::Entry>::const_iterator OldContents::find(const std::vec
   return found != entries.end() && found->hash == segment.hash ? found : entries.end();
 }
 
-Status OldContents::index_groups(const HashJob& job, Unreadable unreadable,
-                                 const std::vector<ByteRuns>& ranges) {
+Status OldContents::index_groups(const HashJob& job, const std::vector<ByteRuns>& ranges) {
   std::mutex mutex;
   for (std::uint32_t source = 0; source < sources_.size(); ++source) {
     if (!ranges.empty() && ranges[source].empty()) continue;
@@ -61,20 +60,19 @@ Status OldContents::index_groups(const HashJob& job, Unreadable unreadable,
       const std::lock_guard lock(mutex);
       groups_.push_back(entry);
     };
-    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add, unreadable,
+    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add, Unreadable::kPassedOver,
                         ranges.empty() ? ByteRuns() : ranges[source]));
   }
   sort(groups_);
   return {};
 }
 
-Status OldContents::index_segments(const HashJob& job, Unreadable unreadable) {
+Status OldContents::index_segments(const HashJob& job) {
   std::vector<Entry> left;
   for (const Entry& group : groups_)
     if (!group.found) left.push_back(group);
   std::ranges::sort(left, {}, [](const Entry& of) { return std::pair(of.source + 0u, of.offset); });
-  std::mutex mutex;  // guards segments_ and failed
-  Status failed;
+  std::mutex mutex;  // guards segments_
   for_each_index(job.threads, left.size() / kGroupsAtOnce + 1, [&](std::size_t batch) {
     Bytes bytes;
     std::vector<Entry> own;
@@ -82,12 +80,7 @@ Status OldContents::index_segments(const HashJob& job, Unreadable unreadable) {
     for (std::size_t i = at; i < std::min(at + kGroupsAtOnce, left.size()); ++i) {
       const Entry& group = left[i];
       bytes.resize(group.bytes);
-      if (Status got = read({group.source, group.offset}, bytes); !got) {
-        if (unreadable == Unreadable::kPassedOver) continue;
-        const std::lock_guard lock(mutex);
-        failed = std::move(got);
-        return false;
-      }
+      if (!read({group.source, group.offset}, bytes)) continue;
       std::uint64_t offset = group.offset;
       for (const Segment& segment : segments_of(bytes)) {
         own.push_back({segment.hash, segment.bytes, group.source, false, offset});
@@ -102,7 +95,7 @@ Status OldContents::index_segments(const HashJob& job, Unreadable unreadable) {
   if (job.stop.stop_requested())
     return Error{ErrorCode::kInterrupted, "interrupted while indexing segments"};
   sort(segments_);
-  return failed;
+  return {};
 }
 
 std::optional<OldPlace> OldContents::find_group(const Segment& group) {

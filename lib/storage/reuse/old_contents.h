@@ -45,11 +45,10 @@ class OldContents {
 
   // First: reads them, and cuts them into groups. Blocking. Then what is not `found` in
   // the new content by its groups is cut into segments; that again reads those parts alone. What
-  // is passed over is not found.
+  // cannot be read is not found. Errors: kInterrupted.
   // `ranges` has the bytes to search for each source, or is empty for all.
-  Status index_groups(const HashJob& job, Unreadable unreadable = Unreadable::kFails,
-                      const std::vector<ByteRuns>& ranges = {});
-  Status index_segments(const HashJob& job, Unreadable unreadable = Unreadable::kFails);
+  Status index_groups(const HashJob& job, const std::vector<ByteRuns>& ranges = {});
+  Status index_segments(const HashJob& job);
 
   // Of a group, which counts as found from now on; of a segment that is in no found group. Nothing
   // where there is none. Not thread-safe.
