@@ -13,6 +13,7 @@ add_library(p2p_agent STATIC
   private_service.cc
   queries.cc
   read_channel.cc
+  requester.cc
   requests.cc
   revocation_list.cc
   revocations.cc

@@ -312,13 +312,21 @@ bool CommandTarget::connect(Fd socket) {
   const std::lock_guard lock(mutex_);
   if (is_closed_ || caller_) return false;
   caller_ = TargetCaller::start(std::move(socket));
-  return caller_ != nullptr;
+  is_closed_ = caller_ == nullptr;
+  changed_.notify_all();
+  return !is_closed_;
 }
 
 void CommandTarget::close(bool is_complete) {
   const std::lock_guard lock(mutex_);
   is_closed_ = true;
+  changed_.notify_all();
   if (caller_) std::exchange(caller_, nullptr)->close(is_complete);
+}
+
+void CommandTarget::become_only_copy() {
+  use_ = Use::kOnlyCopy;
+  request_channel_();
 }
 
 std::shared_ptr<TargetCaller> CommandTarget::caller() {
@@ -329,6 +337,9 @@ std::shared_ptr<TargetCaller> CommandTarget::caller() {
 Result<std::unique_ptr<DownloadStore>> CommandTarget::open(std::shared_ptr<const Manifest> manifest,
                                                            const ContentId& content,
                                                            const StoreOptions& options) {
+  if (std::unique_lock lock(mutex_);
+      !changed_.wait(lock, options.resume_job.stop, [this] { return caller_ || is_closed_; }))
+    return interrupted_error("interrupted");
   auto store = std::make_unique<CommandStore>(caller(), std::move(manifest), content,
                                               options.proofs, use_ == Use::kPrivate);
   P2P_TRY(store->open(options));

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <atomic>
+#include <condition_variable>
 
 #include "agent/target_channel.h"
 #include "engine/remote_target.h"
@@ -20,7 +21,9 @@ class CommandTarget final : public engine::RemoteTarget {
     kPrivate,   // an only copy or a source, whose files the agent never opens
   };
 
-  explicit CommandTarget(Use use) : use_(use) {}
+  // `request_channel` tells the command that its offered target has become the only copy.
+  explicit CommandTarget(Use use, std::function<void()> request_channel = nullptr)
+      : use_(use), request_channel_(std::move(request_channel)) {}
 
   // Offers before this are dropped. False if the channel cannot be used.
   bool connect(Fd socket);
@@ -28,6 +31,7 @@ class CommandTarget final : public engine::RemoteTarget {
   void close(bool is_complete);
 
   bool is_only_copy() const override { return use_ != Use::kCopy; }
+  void become_only_copy() override;
   Result<std::unique_ptr<DownloadStore>> open(std::shared_ptr<const Manifest> manifest,
                                               const ContentId& content,
                                               const StoreOptions& options) override;
@@ -39,9 +43,11 @@ class CommandTarget final : public engine::RemoteTarget {
  private:
   std::shared_ptr<TargetCaller> caller();
 
-  const Use use_;
+  std::atomic<Use> use_;
+  const std::function<void()> request_channel_;
   std::atomic<bool> is_lagging_ = false;
   std::mutex mutex_;  // guards the rest
+  std::condition_variable_any changed_;
   std::shared_ptr<TargetCaller> caller_;
   bool is_closed_ = false;
 };

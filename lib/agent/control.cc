@@ -40,6 +40,7 @@ net::LineHandlers Control::handlers() {
 
 Status Control::listen(const std::filesystem::path& path) {
   P2P_ASSIGN(server_, net::LineServer::listen(loop_, path, handlers()));
+  is_local_ = true;
   return {};
 }
 
@@ -62,6 +63,10 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
       return open->second->on_message(request);
     const std::string op = request.at("op");
     P2P_TRY(check_command_version(request));
+    // On the grant port, the grant alone decides.
+    P2P_ASSIGN(const engine::Requester user,
+               is_local_ ? requester_at(server_->descriptor(id)) : engine::Requester());
+    set_requester(request, user);
     request.erase("encrypted");
     if (adopted_.contains(id))
       request.update({{"encrypted", true}, {"client", adopted_.at(id)}});

@@ -1,5 +1,6 @@
-// Control: the agent's Unix socket. Whoever may open it may request anything. A second Control,
-// with a few ops only, serves the grant port (agent/grant_service.h).
+// Control: the agent's Unix socket. Whoever may open it may make any request, but sees only the
+// contents that admit that user (agent/requester.h). A second Control, with a few ops only, serves
+// the grant port (agent/grant_service.h).
 //
 // A connection carries one request, a JSON object on one line whose "op" names a service. The
 // response is a series of objects with an "event", of which "done" or "error" is the last. An error
@@ -60,6 +61,7 @@ class Control {
   std::map<net::LineClientId, std::unique_ptr<Session>> sessions_;
   std::map<net::LineClientId, std::string> adopted_;
   std::unique_ptr<net::LineServer> server_;
+  bool is_local_ = false;   // it listens on a Unix socket
   net::Lifetime lifetime_;  // ends before the sessions
 };
 

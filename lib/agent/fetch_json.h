@@ -2,8 +2,8 @@
 //
 //   supply    with `older` or `compare`: the command opens the channel "supply". With `compare` it
 //             carries the agent's ObjectList, and then the bitfield of those that the target has
-//   target    with `only_copy`: the command opens the channel "target"
-//   open      the command may open the channel "read". Its greeting is the
+//   target    with `only_copy`, or if the agent takes the `offer`: the command opens the channel
+//   "target" open      the command may open the channel "read". Its greeting is the
 //             manifest; with `tell_times`, `times` numbers of 8 bytes precede that
 //   progress; waiting; warning; expired, if it needs new credentials
 //   ready     the connection is the handle from then on. A detached fetch ends with "done" instead
@@ -34,6 +34,10 @@ void json_fields(auto& f, LocalCopy& r) {
 }
 
 void json_fields(auto& f, PlannedCopy& r) { P2P_KEYS(kRequired, device, may_link); }
+
+void json_fields(auto& f, TargetOffer& r) {
+  P2P_KEYS(kRequired, folder, identity, owner, is_open, may_clone);
+}
 
 void json_fields(auto& f, FetchProgress::PartSize& r) { P2P_KEYS(kRequired, entries, of, bytes); }
 
@@ -80,7 +84,7 @@ struct FetchRequest {
   bool compare = false, only_copy = false;
   std::optional<engine::LocalCopy> local_copy;
   bool served = false;  // the command sends UrlSource::served on the supply channel
-  std::string output;   // absolute; of an only copy that is compared
+  std::string output;   // absolute; of a possible only copy that is compared
   bool tell_queued = false;
   bool tell_times = false;  // see Handle::object_times()
   bool store_only = false;  // it has no target, and does not read
@@ -102,6 +106,7 @@ struct FetchRequest {
   }
   static void note_fields(auto& f, engine::AttemptNotes& r) {
     P2P_KEYS(kSparse, is_retry, retry_key, mounted, proven, planned_copy);
+    P2P_KEYS(kHint, offer, has_closed_source);
     f("has_fallback", r.expects_full_store, Presence::kSparse);
     parts_field(f, "present", r.present);
     f("chunks", r.chunk_ranges, Presence::kSparse);

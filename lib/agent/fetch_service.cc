@@ -14,6 +14,7 @@
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
 #include "agent/read_channel.h"
+#include "agent/requester.h"
 #include "agent/requests.h"
 #include "content/pasted_link.h"
 #include "engine/cache/cache.h"
@@ -33,11 +34,10 @@ constexpr std::size_t kMaxInlineManifestBytes = 4096;
 constexpr std::size_t kMaxReportedBytes = 2048;  // of a command's failure, for the log
 constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
 
-bool may_change_store(const Fd& client) {
-  ucred user{};
-  socklen_t bytes = sizeof user;
-  return getsockopt(client.get(), SOL_SOCKET, SO_PEERCRED, &user, &bytes) == 0 &&
-         (user.uid == 0 || user.uid == geteuid());
+// Blocks. An agent in a sandbox may have another folder at this path.
+bool can_reach(const engine::TargetOffer& offer) {
+  return !offer.identity.empty() && engine::identity_of({offer.folder}) == offer.identity &&
+         access(offer.folder.c_str(), X_OK) == 0;
 }
 
 class FetchSession;
@@ -65,6 +65,7 @@ class FetchSession : public Session {
     }
     P2P_ASSIGN(const auto fetch, decode_json<FetchRequest>(json));
     P2P_ASSIGN(request_, fetch.checked());
+    request_.user = requester_of(json);
     notes_ = fetch.notes;
     // On the agent's own socket, a grant stands for the closed link.
     if (auto* const link = request_.link();
@@ -91,7 +92,8 @@ class FetchSession : public Session {
         fetch.only_copy && request_.demand == engine::Demand::kNow && notes_.chunk_ranges.empty();
     if (!request_.detach && request_.accepts_only_copy)
       notes_.remote_target = target_ = std::make_shared<CommandTarget>(
-          is_only_copy ? CommandTarget::Use::kOnlyCopy : CommandTarget::Use::kCopy);
+          is_only_copy ? CommandTarget::Use::kOnlyCopy : CommandTarget::Use::kCopy,
+          lifetime_.guard([this] { send("target", {token_}); }));
     takes_served_ = is_url && fetch.served;
     if (fetch.older || compares_ || takes_served_)
       send("supply", {token_});
@@ -126,9 +128,9 @@ class FetchSession : public Session {
 
   void on_supply_channel(Fd socket) {
     if (takes_served_) return receive_served(std::move(socket));
-    if (handle_ || !send_greeting(socket, {})) return;
+    if (is_supplied_ || !send_greeting(socket, {})) return;
     if (compares_) {
-      request_.url()->is_trusted = may_change_store(socket);
+      request_.url()->is_trusted = !request_.user;
       // The request may outlive this session, and must not keep the socket open.
       comparison_ = std::make_shared<Fd>(std::move(socket));
       request_.url()->compare = [weak = std::weak_ptr(comparison_)](const ObjectList& objects,
@@ -161,11 +163,11 @@ class FetchSession : public Session {
   void on_target_channel(Fd socket) {
     if (!target_ || !send_greeting(socket, {})) return;
     const bool is_connected = target_->connect(std::move(socket));
-    if (!target_->is_only_copy() || handle_) return;
-    is_connected
-        ? open()
-        : tell_(io_error(Cause::kOutOfResources,
-                         "the agent cannot share memory with this command, as --copy none needs"));
+    if (!target_->is_only_copy()) return;
+    if (!is_connected)
+      return tell_(io_error(Cause::kOutOfResources,
+                            "the agent cannot share memory with this command; pass --copy copy"));
+    if (!handle_) open();
   }
 
  private:
@@ -181,7 +183,7 @@ class FetchSession : public Session {
 
   void receive_served(Fd socket) {
     const auto on_file = [this](Fd file) {
-      if (handle_) return;
+      if (is_supplied_) return;
       if (!engine::is_served_file(file))
         return tell_(unreachable_error(Cause::kConnectionLost,
                                        "the agent did not receive the mount's record of its reads")
@@ -195,7 +197,16 @@ class FetchSession : public Session {
         lifetime_.guard(on_file));
   }
 
-  void on_supplied() { target_ && target_->is_only_copy() ? send("target", {token_}) : open(); }
+  void on_supplied() {
+    is_supplied_ = true;
+    if (target_ && target_->is_only_copy()) return send("target", {token_});
+    if (!notes_.offer) return open();
+    net::run_job(engine_.loop(), notes_.offer->folder, net::Loop::Job::kShort,
+                 std::bind_front(can_reach, *notes_.offer), lifetime_.guard([this](bool reaches) {
+                   notes_.offer->is_reachable = reaches;
+                   open();
+                 }));
+  }
 
   // A small manifest goes with the event, which saves most commands a channel and its thread.
   void send_open() {
@@ -258,7 +269,7 @@ class FetchSession : public Session {
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
   bool tells_times_ = false, compares_ = false;
-  bool takes_served_ = false;
+  bool takes_served_ = false, is_supplied_ = false;
   Time next_progress_, next_waiting_;
   std::vector<OlderSize> older_sizes_;
   std::shared_ptr<ReadClient> older_;
@@ -290,7 +301,8 @@ Service updated_service(engine::LocalEngine& engine, const std::shared_ptr<const
     if (is_grant(link, engine.network().config().cluster_keys)) link.secret.reset();
 
     engine.serve_updated(
-        {link, request.path, request.identity, std::bind_front(read_manifest_from, manifest)},
+        {link, request.path, request.identity, std::bind_front(read_manifest_from, manifest),
+         requester_of(json)},
         [tell](const Status& served) { served ? tell(event_of("done")) : tell(served.error()); });
     return std::make_unique<Session>();
   };

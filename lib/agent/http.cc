@@ -170,7 +170,9 @@ void Http::content(const http::HttpRequest& request, http::HttpReply reply) {
                       "the full content id is required: the 64 digits from `p2p list --json`, or "
                       "the 43 characters in its link. A short id works only on the agent's own "
                       "host, through localhost or a loopback address");
-  const auto id = agent_.find(whole ? whole->hex() : text);
+  const auto id = whole && agent_.report(*whole)
+                      ? *whole
+                      : agent_.find(whole ? whole->hex() : text, engine::kAnonymous);
   if (!id) return reply.text(404, id.error().message);
   // Its origin says who may have it.
   if (agent_.report(*id)->record.is_blob())

@@ -6,10 +6,10 @@
 //   GET /healthz, /readyz    200 while the loop answers; while the agent is not stopping
 //
 // ID in full, as `p2p list --json` shows it or as links spell it; for programs on this host its
-// first digits will do, as `p2p list` shows them. Ranges and conditions are answered. What is still
-// being fetched is streamed as it comes, in order. There is no password: who knows a content's id
-// and reaches the address may read it. So the private files of an archive are refused, and not
-// listed.
+// first digits will do, as `p2p list` shows them, unless the content is restricted. Ranges and
+// conditions are answered. What is still being fetched is streamed as it comes, in order. There is
+// no password: who knows a content's id and reaches the address may read it. So the private files
+// of an archive are refused, and not listed.
 #pragma once
 
 #include <functional>

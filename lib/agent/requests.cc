@@ -55,7 +55,7 @@ Requests own_requests() {
                   GrantRequest, RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest,
                   ReplicasRequest, HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
                   MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest,
-                  UpdatedRequest, PrivateTransferRequest, PrivateTargetRequest,
+                  UpdatedRequest, PlacedRequest, PrivateTransferRequest, PrivateTargetRequest,
                   RunningImagesRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});

@@ -29,15 +29,22 @@ struct PlainRequest {
   static constexpr const char* kOp = kName.text;
   friend void json_fields(auto&, PlainRequest&) {}
 };
-using GcRequest = PlainRequest<"gc">;
 using StopRequest = PlainRequest<"stop">;  // as SIGTERM, for a client in another container
 using HolderStatusRequest = PlainRequest<"replica_status">;
 using MirrorStatusRequest = PlainRequest<"images">;
+
+// In all requests, `user` is no key: the agent sets it.
+struct GcRequest {
+  static constexpr const char* kOp = "gc";
+  engine::Requester user = {};
+  friend void json_fields(auto&, GcRequest&) {}
+};
 
 struct ListRequest {
   static constexpr const char* kOp = "list";
   // If set, the response leaves out the contents that are neither pinned nor among these.
   std::optional<std::vector<ContentId>> pinned_and = {};
+  engine::Requester user = {};
   friend void json_fields(auto& f, ListRequest& r) { P2P_KEYS(kSparse, pinned_and); }
 };
 
@@ -67,6 +74,7 @@ template <OpName kName>
 struct ContentRequest {
   static constexpr const char* kOp = kName.text;
   std::string id;
+  engine::Requester user = {};
   friend void json_fields(auto& f, ContentRequest& r) { P2P_KEYS(kOptional, id); }
 };
 using FindRequest = ContentRequest<"find">;
@@ -82,6 +90,7 @@ struct PinChangeRequest {
   std::uint64_t release = 0;
   bool keeps_operator = false;
   bool whole = false;  // refuses a part, unless it is a selection or is being fetched
+  engine::Requester user = {};
   friend void json_fields(auto& f, PinChangeRequest& r) {
     P2P_KEYS(kOptional, id, owner, release);
     P2P_KEYS(kSparse, keeps_operator, whole);
@@ -93,6 +102,7 @@ using UnpinRequest = PinChangeRequest<"unpin">;
 struct CopyInRequest {
   static constexpr const char* kOp = "copy_in";
   std::string id;
+  engine::Requester user = {};
   friend void json_fields(auto& f, CopyInRequest& r) { P2P_KEYS(kSparse, id); }
 };
 
@@ -108,13 +118,25 @@ struct SpaceRequest {
 struct UpdatedRequest {
   static constexpr const char* kOp = "updated";
   std::string link, path, identity;
+  engine::Requester user = {};
   friend void json_fields(auto& f, UpdatedRequest& r) { P2P_KEYS(kRequired, link, path, identity); }
+};
+
+// See LocalEngine::on_placed(). The command sends it while its fetch is still open.
+struct PlacedRequest {
+  static constexpr const char* kOp = "placed";
+  ContentId id;
+  std::string path;
+  bool replaces = false;
+  engine::Requester user = {};
+  friend void json_fields(auto& f, PlacedRequest& r) { P2P_KEYS(kRequired, id, path, replaces); }
 };
 
 struct VerifyRequest {
   static constexpr const char* kOp = "verify";
   std::string id;
   Duration timeout{};
+  engine::Requester user = {};
   friend void json_fields(auto& f, VerifyRequest& r) { P2P_KEYS(kRequired, id, timeout); }
 };
 
@@ -130,6 +152,7 @@ struct SuspectsRequest {
 struct SeedPathsRequest {
   static constexpr const char* kOp = "seed";
   engine::SeedRequest seed;
+  engine::Requester user = {};
 
   friend void json_fields(auto& f, SeedPathsRequest& request) {
     engine::SeedRequest& r = request.seed;
@@ -241,6 +264,7 @@ struct ReplicateRequest {
   // replica/version_pruner.h.
   std::optional<std::uint64_t> keep = std::nullopt;
   std::string series = {};  // of a seeded path; see replica::seed_series()
+  engine::Requester user = {};
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -281,6 +305,7 @@ struct DrainRequest {
   static constexpr const char* kOp = "drain";
   bool undo = false;
   Duration timeout{};  // 0: none
+  engine::Requester user = {};
   friend void json_fields(auto& f, DrainRequest& r) { P2P_KEYS(kOptional, undo, timeout); }
 };
 
@@ -296,6 +321,7 @@ struct DoctorRequest {
   std::optional<std::uint64_t> bytes = {};
   std::string server = {};
   bool only_by_proxy = false;
+  engine::Requester user = {};
   friend void json_fields(auto& f, DoctorRequest& r) {
     P2P_KEYS(kOptional, check, timeout, trackers);
     P2P_KEYS(kSparse, link, blob, id, bytes, server);
@@ -315,6 +341,7 @@ struct ImageRequest {
   std::vector<std::string> platforms;
   std::optional<Login> login;
   std::string registry;
+  engine::Requester user = {};
   friend void json_fields(auto& f, ImageRequest& r) {
     P2P_KEYS(kHint, op);
     P2P_KEYS(kRequired, image);

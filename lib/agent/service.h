@@ -4,6 +4,7 @@
 #include <functional>
 #include <memory>
 
+#include "agent/requester.h"
 #include "base/json_fields.h"
 
 namespace p2p::agent {
@@ -51,11 +52,13 @@ struct Started {
 // A JSON exception is reported to the client as a malformed request.
 using Service = std::function<Started(const nlohmann::json& request, Tell tell)>;
 
-// A Service whose `start(request, tell)` takes the struct of agent/requests.h.
+// A Service whose `start(request, tell)` takes the struct of agent/requests.h. Its member `user`,
+// if it has one, says who has sent it.
 template <typename Request>
 Service typed_service(auto start) {
   return [start](const nlohmann::json& json, Tell tell) -> Started {
-    P2P_ASSIGN(const auto request, decode_json<Request>(json));
+    P2P_ASSIGN(auto request, decode_json<Request>(json));
+    if constexpr (requires { request.user; }) request.user = requester_of(json);
     return start(request, std::move(tell));
   };
 }

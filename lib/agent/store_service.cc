@@ -89,27 +89,40 @@ auto reply_to(const Tell& tell) {
 }
 
 Status on_list(LocalEngine& engine, const ListRequest& request, const Tell& tell) {
-  engine.list(request.pinned_and, [tell](const auto& rows) {
-    tell(nlohmann::json{{"contents", *rows}});
-  });
+  engine.list(
+      request.pinned_and,
+      [tell](const auto& rows) {
+        tell(nlohmann::json{{"contents", *rows}});
+      },
+      request.user);
   return {};
 }
 
 Status on_find(LocalEngine& engine, const FindRequest& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.find(request.id));
+  P2P_ASSIGN(const ContentId id, engine.find(request.id, request.user));
   tell(nlohmann::json(FoundContent{id, engine.report(id)->record.is_blob()}));
   return {};
 }
 
 Status on_link(LocalEngine& engine, const LinkRequest& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.find(request.id));
+  P2P_ASSIGN(const ContentId id, engine.find(request.id, request.user));
   P2P_ASSIGN(const Link link, engine.link_of(id));
   tell(nlohmann::json{{"link", link}});
   return {};
 }
 
-Status on_gc(LocalEngine& engine, const GcRequest&, const Tell& tell) {
-  engine.remove_unused([tell](std::uint64_t bytes) { tell(nlohmann::json{{"bytes", bytes}}); });
+Status on_gc(LocalEngine& engine, const GcRequest& request, const Tell& tell) {
+  engine.remove_unused(
+      [tell](std::uint64_t bytes) {
+        tell(nlohmann::json{{"bytes", bytes}});
+      },
+      request.user);
+  return {};
+}
+
+Status on_placed(LocalEngine& engine, const PlacedRequest& request, const Tell& tell) {
+  engine.on_placed(request.id, request.path, request.replaces, request.user);
+  tell(nlohmann::json::object());
   return {};
 }
 
@@ -167,18 +180,30 @@ class PinSession : public Session {
     });
     if (ids_.empty())
       return engine_.set_pinned(request_.id, {true, request_.owner, request_.release},
-                                reply_to(tell_));
+                                reply_to(tell_), request_.user);
 
     const engine::EntryRecord record = engine_.report(ids_.back())->record;
     ids_.pop_back();
-    engine::Request request{engine::StoredSource{record.content.hex()}};
+    const auto on_copied = [this, record](const Status& copied) {
+      if (copied) return copy_next();
+      tell_(copied.error().prefixed(absl::StrCat("cannot pin ", record.title(),
+                                                 ", since copying it from ", record.target()->path,
+                                                 " into the store has failed: ")));
+    };
+    // The download of a blob would need its listing, which only a request for its URL has.
+    if (!record.is_blob()) return store(record.content, on_copied);
+    engine_.seeder().copy_to_cache(record.content, lifetime_.guard([=, this](const Status& copied) {
+      copied ? store(record.content, on_copied) : on_copied(copied);
+    }));
+  }
+
+  // Peers supply the chunks that a target has lost.
+  void store(const ContentId& id, const engine::OnDone& done) {
+    engine::Request request{engine::StoredSource{id.hex()}};
     request.timeout = kPinSearchTimeout;
     engine::Events events;
-    events.on_complete = [this](const engine::FetchProgress&) { copy_next(); };
-    events.on_failed = [this, record](const Error& why) {
-      tell_(why.prefixed(absl::StrCat("cannot pin ", record.title(), ", since copying it from ",
-                                      record.target()->path, " into the store has failed: ")));
-    };
+    events.on_complete = [done](const engine::FetchProgress&) { done({}); };
+    events.on_failed = done;
     copies_.push_back(engine_.open(std::move(request), std::move(events)));
   }
 
@@ -187,35 +212,29 @@ class PinSession : public Session {
   std::vector<ContentId> ids_;
   const Tell tell_;
   std::vector<std::unique_ptr<engine::Handle>> copies_;  // prevent an eviction before the pin
+  net::Lifetime lifetime_;
 };
 
 Started on_pin(LocalEngine& engine, const PinRequest& request, const Tell& tell) {
   // set_pinned() explains a name that matches nothing.
-  std::vector<ContentId> ids = engine.find_all(request.id).value_or({});
-  // The download of a blob needs its listing, which only a request for its URL has.
-  for (const ContentId& id : ids)
-    if (const engine::EntryRecord record = engine.report(id)->record;
-        record.is_blob() && record.target() != nullptr)
-      return usage_error(record.title(),
-                         " was fetched with --copy none; to copy it into the store, fetch its URL "
-                         "with --store-only --pin");
+  std::vector<ContentId> ids = engine.find_all(request.id, request.user).value_or({});
   if (request.whole && !ids.empty()) P2P_TRY(check_whole(engine, ids));
   return std::make_unique<PinSession>(engine, request, std::move(ids), tell);
 }
 
 Status on_unpin(LocalEngine& engine, const UnpinRequest& request, const Tell& tell) {
   engine.set_pinned(request.id, {false, request.owner, request.release, request.keeps_operator},
-                    reply_to(tell));
+                    reply_to(tell), request.user);
   return {};
 }
 
 Status on_remove(LocalEngine& engine, const RemoveRequest& request, const Tell& tell) {
-  engine.remove(request.id, reply_to(tell));
+  engine.remove(request.id, reply_to(tell), request.user);
   return {};
 }
 
 Status on_copy_in(LocalEngine& engine, const CopyInRequest& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.find(request.id));
+  P2P_ASSIGN(const ContentId id, engine.find(request.id, request.user));
   const auto reply = [tell](const Status& copied) {
     copied ? tell(nlohmann::json::object()) : tell(copied.error());
   };
@@ -295,7 +314,9 @@ class SeedSession : public Session {
       if (tells_uploads) send_uploads();
     };
     if (tells_uploads) events.on_fetcher_gone = std::bind_front(&SeedSession::send_uploads, this);
-    handle_ = engine.seed(request.seed, std::move(events));
+    engine::SeedRequest seed = request.seed;
+    seed.user = request.user;
+    handle_ = engine.seed(std::move(seed), std::move(events));
   }
 
  private:
@@ -326,7 +347,7 @@ Started on_seed(LocalEngine& engine, const SeedPathsRequest& request, const Tell
 }
 
 Started on_verify(LocalEngine& engine, const VerifyRequest& request, const Tell& tell) {
-  P2P_ASSIGN(auto ids, engine.find_all(request.id));
+  P2P_ASSIGN(auto ids, engine.find_all(request.id, request.user));
   return std::make_unique<VerifySession>(engine, std::move(ids), request.timeout, tell);
 }
 
@@ -340,7 +361,7 @@ void serve_all(Control& control, LocalEngine& engine,
 
 void serve_store(Control& control, LocalEngine& engine) {
   serve_all(control, engine, on_status, on_list, on_find, on_link, on_gc, on_make_space, on_pin,
-            on_unpin, on_remove, on_copy_in, on_seed, on_verify, on_suspects);
+            on_unpin, on_remove, on_copy_in, on_seed, on_verify, on_suspects, on_placed);
 }
 
 }  // namespace p2p::agent

@@ -61,7 +61,7 @@ agent::FetchRequest request_for(const Client& client, const engine::Request& req
   }
   fetch.served = fetch.url && request.url()->served;
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
-  if (std::error_code ignored; fetch.only_copy && fetch.compare)
+  if (std::error_code ignored; (fetch.only_copy || notes.offer) && fetch.compare)
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
   return fetch;
 }
@@ -400,7 +400,10 @@ std::unique_ptr<engine::Handle> AgentEngine::attempt(engine::Request request,
   };
   if (!request.target) return open_remote(std::move(request), std::move(notes), std::move(events));
   CopySource source{open_remote, client_.status().store};
-  if (!client_.is_remote()) source.request_space = std::bind_front(request_space, client_);
+  if (!client_.is_remote()) {
+    source.request_space = std::bind_front(request_space, client_);
+    source.on_placed = std::bind_front(report_place, client_);
+  }
   if (request.link() != nullptr && !client_.is_remote()) {
     Link link = *request.link();
     add_addresses(link.trackers, request.trackers);

@@ -212,6 +212,18 @@ Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_t
   return std::shared_ptr<Store>(std::move(store));
 }
 
+StoreOptions only_copy_options(const RequestSpace& request_space, const std::stop_token& stop) {
+  StoreOptions options;
+  options.resume_job.stop = stop;
+  options.trusts_journal = false;
+  options.is_read_by_name = true;
+  if (request_space)
+    options.make_space = [=](const std::filesystem::path& target, std::uint64_t bytes) {
+      (void)wait_for_space(request_space, target, bytes, stop);
+    };
+  return options;
+}
+
 Status wait_for_space(const RequestSpace& request_space, const std::filesystem::path& target,
                       std::uint64_t bytes, const std::stop_token& stop) {
   const auto folder = is_mount_point(AT_FDCWD, target) ? target : target.parent_path() / ".";

@@ -33,6 +33,8 @@ struct CopyOut {
 
 // Needs the first four fields of `job`. For an update this hashes the target. Blocks.
 Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop);
+// The options of a target that the agent downloads into.
+StoreOptions only_copy_options(const RequestSpace& request_space, const std::stop_token& stop);
 // Lets the agent evict for a target on its disk. kDiskFull if the bytes still do not fit. Blocks.
 Status wait_for_space(const RequestSpace& request_space, const std::filesystem::path& target,
                       std::uint64_t bytes, const std::stop_token& stop);

@@ -51,12 +51,14 @@ class OnlyCopy {
 
   // `private_handlers` is null unless the transfer is private.
   OnlyCopy(const engine::Target& target, const PartPatterns& part, RequestSpace request_space,
-           const PrivateCopyHandlers* private_handlers, std::stop_token stop)
+           const PrivateCopyHandlers* private_handlers, std::stop_token stop,
+           OpenedTarget opened = {})
       : target_(target),
         part_(part),
         request_space_(std::move(request_space)),
         private_(private_handlers),
-        stop_(std::move(stop)) {}
+        stop_(std::move(stop)),
+        opened_(std::move(opened)) {}
 
   Result<std::size_t> handle(const agent::TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
@@ -92,45 +94,51 @@ class OnlyCopy {
     }
     agent::TargetOpening opening{};
     std::memcpy(&opening, slot.data(), sizeof opening);
-    P2P_ASSIGN(Manifest manifest, decode_manifest(std::exchange(encoded_, {})));
-    if (private_ != nullptr) P2P_TRY(private_->check(manifest));
-    layout_ = manifest.layout();
     content_.bytes = opening.content;
+    store_.reset();  // that of an earlier download holds the lock
+    failure_ = {};
+    const Bytes encoded = std::exchange(encoded_, {});
+    const bool is_opened = opened_.store != nullptr;
+    if (is_opened) {
+      manifest_ = opened_.manifest;
+      store_ = std::exchange(opened_, {}).store;
+    } else {
+      P2P_TRY(open(encoded, opening));
+    }
+    layout_ = manifest_->layout();
+
+    std::error_code ignored;
+    std::string rest = std::filesystem::weakly_canonical(
+        std::filesystem::absolute(store_->target(), ignored), ignored);
+    if (call.chunk == agent::TargetCall::kWantsEarlier) rest += offer_earlier(!is_opened);
+    const std::size_t bytes = put(store_->resumed().to_wire(), slot);
+    return bytes + put(bytes_of(rest), slot.subspan(bytes));
+  }
+
+  Status open(ByteView encoded, const agent::TargetOpening& opening) {
+    P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
+    if (private_ != nullptr) P2P_TRY(private_->check(manifest));
     proofs_ = opening.has_proofs != 0
-                  ? std::make_shared<ChunkProofs>(content_, layout_.chunk_count())
+                  ? std::make_shared<ChunkProofs>(content_, manifest.layout().chunk_count())
                   : nullptr;
-    StoreOptions options;
-    options.resume_job.stop = stop_;
+    StoreOptions options = only_copy_options(request_space_, stop_);
     options.resumes = opening.resumes != 0;
-    options.trusts_journal = false;
     options.is_read_by_name = private_ == nullptr;
     options.edition = opening.edition;
     options.proofs = proofs_;
     if (!part_.empty()) options.part = part_;
     if (const auto& copy = target_.placement.url_copy) options.ids = copy->ids_in(manifest);
-    if (request_space_)
-      options.make_space = [request_space = request_space_, stop = stop_](
-                               const std::filesystem::path& target, std::uint64_t bytes) {
-        (void)wait_for_space(request_space, target, bytes, stop);
-      };
-    store_.reset();  // that of an earlier download holds the lock
-    failure_ = {};
     manifest_ = std::make_shared<const Manifest>(std::move(manifest));
-    P2P_ASSIGN(store_, engine::open_target(target_, manifest_, content_, options));
-    std::error_code ignored;
-    std::string rest = std::filesystem::weakly_canonical(
-        std::filesystem::absolute(store_->target(), ignored), ignored);
-    if (call.chunk == agent::TargetCall::kWantsEarlier) rest += offer_earlier();
-    const std::size_t bytes = put(store_->resumed().to_wire(), slot);
-    return bytes + put(bytes_of(rest), slot.subspan(bytes));
+    P2P_SET(store_, engine::open_target(target_, manifest_, content_, options));
+    return {};
   }
 
-  std::string offer_earlier() {
+  std::string offer_earlier(bool with_target) {
     std::vector<OldSource> sources;
     const auto add = [&](const OpenOldSources& open) {
       if (open) std::ranges::move(open().value_or({}), std::back_inserter(sources));
     };
-    if (const UpdatePlan* const plan = store_->update(); plan != nullptr && !proofs_)
+    if (const UpdatePlan* const plan = store_->update(); plan != nullptr && !proofs_ && with_target)
       add(plan->older_version(missing_at_target(*store_, plan->manifest())));
     add(store_->earlier_version());
 
@@ -188,6 +196,7 @@ class OnlyCopy {
   const std::stop_token stop_;
   std::atomic<bool> is_placed_ = false;
   std::shared_mutex mutex_;  // guards the rest
+  OpenedTarget opened_;
   Bytes encoded_;
   std::shared_ptr<const Manifest> manifest_;
   Layout layout_;
@@ -295,10 +304,10 @@ EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
 }
 
 Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,
-                                  const RequestSpace& request_space, const ConnectTarget& connect,
-                                  const std::stop_token& stop) {
+                                  OpenedTarget& opened, const RequestSpace& request_space,
+                                  const ConnectTarget& connect, const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
-  OnlyCopy copy(target, part, request_space, nullptr, stop);
+  OnlyCopy copy(target, part, request_space, nullptr, stop, std::exchange(opened, {}));
   agent::serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy),
                             stop, std::bind_front(&OnlyCopy::open_staged, &copy));
   return copy.outcome();

@@ -17,6 +17,11 @@ struct EarlyCopy {
   bool is_placed = false;  // the agent has committed it, as the only copy
 };
 
+struct OpenedTarget {
+  std::shared_ptr<Store> store;
+  std::shared_ptr<const Manifest> manifest;
+};
+
 // Opens a target channel. Blocks.
 using ConnectTarget = std::function<Result<Fd>()>;
 
@@ -28,10 +33,12 @@ EarlyCopy copy_during_download(const CopyOut& job, const OpenOldSources& older,
                                const ConnectTarget& connect, const std::stop_token& stop);
 
 // Lets the agent download into the target. Blocks until the request ends. An error is that of the
-// target, with its cause. `part`: see Request::part_of_content().
+// target, with its cause. `part`: see Request::part_of_content(). `opened` is null, or the target
+// of a link's update, which this takes over, and whose older version the request has offered
+// already.
 Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,
-                                  const RequestSpace& request_space, const ConnectTarget& connect,
-                                  const std::stop_token& stop);
+                                  OpenedTarget& opened, const RequestSpace& request_space,
+                                  const ConnectTarget& connect, const std::stop_token& stop);
 
 struct PlacedCopy {
   std::shared_ptr<const Store> store;

@@ -6,6 +6,7 @@
 #include "client/store_client.h"
 #include "crypto/digest.h"
 #include "engine/network.h"
+#include "engine/path_access.h"
 #include "storage/scan/scan.h"
 
 namespace p2p::client {
@@ -14,7 +15,8 @@ namespace {
 constexpr double kRepairSeconds = 30;
 
 Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop, const Client& agent,
-                                                         engine::Request request) {
+                                                         engine::Request request,
+                                                         engine::AttemptNotes notes = {}) {
   Status outcome;
   net::Lifetime waiting;  // the handle outlives this call
   const std::function<void(const Status&)> end = waiting.guard([&](const Status& how) {
@@ -24,7 +26,7 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop, const 
 
   const engine::Events events{.on_complete = [end](const auto&) { end({}); },
                               .on_failed = [end](const Error& why) { end(as_lost_agent(why)); }};
-  auto handle = AgentEngine(loop, agent).open(std::move(request), events);
+  auto handle = AgentEngine(loop, agent).attempt(std::move(request), std::move(notes), events);
   on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
   loop.run();
 
@@ -85,7 +87,8 @@ Status SeedRun::seed_from_store(engine::SeedRequest request) {
   Link open = *request.link;
   open.trackers = closed.trackers;
   open.seeders = local.network().addresses();
-  auto stored = fetch_into_store(loop_, agent, {open});
+  auto stored = fetch_into_store(
+      loop_, agent, {open}, {.has_closed_source = engine::lies_in_closed_folder(request.paths)});
   // A copy that the store had already may be the very thing that the agent cannot read.
   if (stored && seeding->uploads().sent_bytes == 0)
     if (const auto intact = verify_stored(agent, closed.content.hex(), kRepairSeconds); !intact)

@@ -7,6 +7,7 @@
 
 #include <fstream>
 
+#include "engine/seed/seed.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
 #include "os/reflink.h"
@@ -34,6 +35,15 @@ bool may_link(const std::filesystem::path& agent_store, const std::filesystem::p
   const bool owns_store = stat(agent_store.c_str(), &store) == 0 && store.st_uid == geteuid();
   return owns_store || geteuid() == 0 ||
          std::ifstream("/proc/sys/fs/protected_hardlinks").get() == '0';
+}
+
+// umask(2) cannot read it without changing it for the other threads.
+bool is_umask_open() {
+  std::ifstream status("/proc/self/status");
+  std::string key;
+  while (status >> key && key != "Umask:") continue;
+  mode_t mask = 0;
+  return status >> std::oct >> mask && (mask & (S_IROTH | S_IXOTH)) == 0;
 }
 
 }  // namespace
@@ -66,6 +76,18 @@ std::optional<engine::PlannedCopy> plan_copy(const std::filesystem::path& agent_
   if (target.copy != CopyMode::kAuto || may_clone(agent_store, folder)) return std::nullopt;
   return engine::PlannedCopy{disk->device,
                              !target.placement.allocates && may_link(agent_store, folder)};
+}
+
+std::optional<engine::TargetOffer> offer_target(const std::filesystem::path& agent_store,
+                                                const engine::Target& target) {
+  const Placement& placement = target.placement;
+  if (target.copy != CopyMode::kAuto || placement.is_release || !placement.skipped.empty())
+    return std::nullopt;
+
+  const std::filesystem::path folder = nearest_folder(target);
+  const bool may_read_store = access(agent_store.c_str(), X_OK) == 0;
+  return engine::TargetOffer{folder, engine::identity_of({folder}), geteuid(), is_umask_open(),
+                             may_read_store && may_clone(agent_store, folder)};
 }
 
 }  // namespace p2p::client

@@ -16,4 +16,8 @@ bool may_share_disk(const std::filesystem::path& agent_store, const engine::Targ
 std::optional<engine::PlannedCopy> plan_copy(const std::filesystem::path& agent_store,
                                              const engine::Target& target);
 
+// Nothing for a target that the user or a release wants to be a copy of the store's.
+std::optional<engine::TargetOffer> offer_target(const std::filesystem::path& agent_store,
+                                                const engine::Target& target);
+
 }  // namespace p2p::client

@@ -11,6 +11,21 @@ nlohmann::json pin_request(const std::string& content, const engine::PinChange& 
   return agent::UnpinRequest{content, change.owner, change.release, change.keeps_operator};
 }
 
+// Client::ask() would take over the signals of the process.
+Result<nlohmann::json> ask_from_any_thread(const Client& client, const nlohmann::json& request) {
+  net::Loop loop;
+  Result<nlohmann::json> response = agent_hangs();
+  P2P_ASSIGN(const auto connection,
+             client.start(loop, request, [&](const Result<nlohmann::json>& event) {
+               response = event;
+               loop.stop();
+             }));
+  net::Timer timeout(loop, [&] { loop.stop(); });
+  timeout.arm(net::Loop::now() + agent::kResponseTimeout);
+  loop.run();
+  return response;
+}
+
 class RemoteSeed : public engine::SeedHandle {
  public:
   RemoteSeed(const Callee& callee, const nlohmann::json& request, engine::SeedEvents events)
@@ -149,20 +164,16 @@ Result<std::uint64_t> remove_unused(const Client& agent) {
   return agent.ask_for<std::uint64_t>(agent::GcRequest(), "bytes");
 }
 
-// Client::ask() would take over the signals of the process.
 bool request_space(const Client& client, std::uint64_t device, std::uint64_t bytes) {
-  net::Loop loop;
-  bool fits = false;
-  const auto connection = client.start(loop, agent::SpaceRequest{device, bytes},
-                                       [&](const Result<nlohmann::json>& event) {
-                                         fits |= event && event->value("fits", false);
-                                         loop.stop();
-                                       });
-  if (!connection) return false;
-  net::Timer timeout(loop, [&] { loop.stop(); });
-  timeout.arm(net::Loop::now() + agent::kResponseTimeout);
-  loop.run();
-  return fits;
+  const auto response = ask_from_any_thread(client, agent::SpaceRequest{device, bytes});
+  return response && response->value("fits", false);
+}
+
+void report_place(const Client& client, const ContentId& id, const std::filesystem::path& target,
+                  bool replaces) {
+  std::error_code failure;
+  const std::filesystem::path path = std::filesystem::canonical(target, failure);
+  if (!failure) (void)ask_from_any_thread(client, agent::PlacedRequest{id, path, replaces});
 }
 
 }  // namespace p2p::client

@@ -40,4 +40,8 @@ bool request_space(const Client& client, std::uint64_t device, std::uint64_t byt
 // Returns the evicted bytes.
 Result<std::uint64_t> remove_unused(const Client& agent);
 
+// See LocalEngine::on_placed(). Blocks; for any thread. A failure only delays an eviction.
+void report_place(const Client& client, const ContentId& id, const std::filesystem::path& target,
+                  bool replaces);
+
 }  // namespace p2p::client

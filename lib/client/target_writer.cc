@@ -96,6 +96,9 @@ class TargetWriter final : public engine::ProxyHandle {
     P2P_TRY(check_target(target_, nullptr));
     if (is_only_copy() && request_.pin)
       return usage_error("--pin keeps a copy in the store, and cannot be used with --copy none");
+    // The agent could not serve some files of a link from their target.
+    if (notes_.expects_full_store && request_.part_of_content().empty())
+      notes_.offer = offer_target(source_.folder, target_);
     const auto* const link = request_.link();
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
@@ -158,14 +161,21 @@ class TargetWriter final : public engine::ProxyHandle {
   }
 
   void open_update(const std::shared_ptr<const Manifest>& manifest) {
+    if (!engine::is_large(*manifest)) notes_.offer.reset();
     run_job(
         loop_,
         [job = CopyOut{content_, manifest, target_, request_.part}, source = source_,
-         checks_space = checks_space_for_both(),
+         checks_space = checks_space_for_both(), is_offered = notes_.offer.has_value(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
           if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
                                  job.target.placement))
             return std::shared_ptr<Store>();
+          if (is_offered) {
+            P2P_ASSIGN(std::shared_ptr<Store> store,
+                       engine::open_target(job.target, job.manifest, job.content,
+                                           only_copy_options(source.request_space, stop)));
+            return store;
+          }
           P2P_ASSIGN(auto store, open_target(job, stop));
           if (!checks_space) return store;
 
@@ -181,6 +191,7 @@ class TargetWriter final : public engine::ProxyHandle {
           store_ = *std::move(store);
           // The target is missing, so whatever is there after the download has appeared since.
           if (!store_) target_.placement.deletes = false;
+          if (store_ && notes_.offer) notes_.offer->may_clone = false;
           go_on(store_ ? fetch_missing(manifest) : fetch());
         }));
   }
@@ -232,7 +243,8 @@ class TargetWriter final : public engine::ProxyHandle {
     };
 
     const bool has_compared = store_ || (request_.compares() && target_.placement.updates);
-    if (notes_.expects_full_store && !has_compared)
+    // A large update has not checked the space for both copies, since it expects to need one.
+    if (notes_.expects_full_store && (!has_compared || (store_ && notes_.offer)))
       notes_.planned_copy = plan_copy(source_.folder, target_);
     fetched_.reset();
     engine::Request request = request_;
@@ -240,11 +252,14 @@ class TargetWriter final : public engine::ProxyHandle {
     if (older_) request.older = older_;
     if (request.compares()) check_after_comparison(*request.url());
     inner_ = source_.open(std::move(request), notes_, std::move(events));
-    inner_->known_manifest = std::move(known);
-    inner_->on_needs_target = [this] {
-      if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())
-        run_early(std::bind_front(serve_only_copy, target_, request_.part_of_content(),
-                                  source_.request_space, connect));
+    inner_->known_manifest = known;
+    inner_->on_needs_target = [this, known] {
+      const ConnectTarget connect = inner_->target_channel();
+      if (!connect || (!is_only_copy() && !notes_.offer)) return;
+      target_.copy = CopyMode::kNone;
+      run_early(std::bind_front(serve_only_copy, target_, request_.part_of_content(),
+                                OpenedTarget{std::exchange(store_, nullptr), known},
+                                source_.request_space, connect));
     };
     return {};
   }
@@ -320,13 +335,19 @@ class TargetWriter final : public engine::ProxyHandle {
     run_job(
         loop_,
         [job, done = fetched, serve = offers_target(job) ? source_.serve_target : nullptr,
+         on_placed = source_.on_placed,
          stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
+          const bool overwrites =
+              job.target.overwrite && may_exist(intended_place(job.target.output, *job.manifest));
           P2P_TRY(copy_out(job, stop, done));
           // The fetch has succeeded, whether or not the agent can read the target.
           if (const Status served = serve ? serve(*job.manifest, done.path, stop) : Status();
               !served)
             net::log_debug("the agent does not serve ", done.path.string(), ": ",
                            served.error().message);
+          // A release ends with its pin.
+          if (on_placed && !job.target.placement.is_release)
+            on_placed(job.content, done.path, overwrites || done.updated);
           return done;
         },
         jobs_.guard(
@@ -369,7 +390,9 @@ class TargetWriter final : public engine::ProxyHandle {
     stop_early_.request_stop();
     jobs_.end();
     inner_.reset();
-    if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();  // it is empty
+    // It is empty, unless it has resumed an only copy.
+    if (const auto store = std::exchange(store_, nullptr); store && !notes_.offer)
+      (void)store->discard();
     if (const auto store = std::exchange(early_, {}).store) (void)store->discard();
   }
 

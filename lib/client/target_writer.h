@@ -21,7 +21,8 @@ class CachedHandle : public engine::ProxyHandle {
   // From on_open on. Null if the cache has no target channels.
   virtual ConnectTarget target_channel() const = 0;
 
-  // For CopyMode::kNone: the download begins once a target channel is open.
+  // For CopyMode::kNone, or if the cache takes the offered target: the download begins once a
+  // target channel is open.
   std::function<void()> on_needs_target;
   // If set before it opens, the link's manifest is not passed and decoded a second time.
   std::shared_ptr<const Manifest> known_manifest;
@@ -37,6 +38,10 @@ struct CopySource {
   // Has the cache serve the link's content from the finished target. Blocks. Null if it cannot.
   std::function<Status(const Manifest&, const std::filesystem::path&, const std::stop_token&)>
       serve_target = nullptr;
+  // Tells the cache where a copy is, and whether that has replaced another version. Blocks. May be
+  // null.
+  std::function<void(const ContentId&, const std::filesystem::path&, bool replaces)> on_placed =
+      nullptr;
 };
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,

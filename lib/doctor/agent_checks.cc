@@ -30,7 +30,7 @@ class FetchMeter {
  public:
   // Measures the contents in `only`, or all if that is empty. Calls `done` once, on the loop.
   FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>& only,
-             std::function<void(const Findings&)> done)
+             const engine::Requester& user, std::function<void(const Findings&)> done)
       : engine_(engine),
         done_(std::move(done)),
         before_(traffic_so_far()),
@@ -41,6 +41,7 @@ class FetchMeter {
       const ContentId& id = report.record.content;
       may_upload |= engine.step(id) == engine::Step::kFetching;
       if (!only.empty() && std::ranges::count(only, id) == 0) continue;
+      if (!engine.is_visible(id, user)) continue;
       auto sample = engine.sample(id);
       if (sample && fetches_.size() == kMaxMeasuredFetches)
         ++left_out_;
@@ -134,7 +135,7 @@ Duration timeout_of(const DoctorRequest& request) {
 // The name of an image stands for all its blobs.
 std::vector<ContentId> contents_of(const LocalEngine& engine, const DoctorRequest& request) {
   if (request.id.empty()) return {};
-  return engine.find_all(request.id).value_or({});
+  return engine.find_all(request.id, request.user).value_or({});
 }
 
 Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& request) {
@@ -174,9 +175,9 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
   std::optional<engine::ContentReport> stored;
   if (request.link) {
     link = *request.link;
-    stored = engine.report(link.content);
+    if (engine.is_visible(link.content, request.user)) stored = engine.report(link.content);
   } else {
-    P2P_ASSIGN(const auto ids, engine.find_all(request.id));
+    P2P_ASSIGN(const auto ids, engine.find_all(request.id, request.user));
     for (const ContentId& id : ids)
       if (!stored || stored->record.is_complete()) stored = engine.report(id);
     const engine::EntryRecord& record = stored->record;
@@ -201,7 +202,7 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
       });
 }
 
-Findings judge_contents(const LocalEngine& engine) {
+Findings judge_contents(const LocalEngine& engine, const engine::Requester& user) {
   using Kind = engine::Problem::Kind;
   Findings findings;
   std::size_t kept_blobs = 0, kept_contents = 0;
@@ -210,7 +211,8 @@ Findings judge_contents(const LocalEngine& engine) {
     if (entry.is_replica || record.is_pinned() || record.is_seeded())
       ++(record.is_blob() ? kept_blobs : kept_contents);
 
-    if (findings.size() == kMaxShownContents) continue;
+    if (findings.size() == kMaxShownContents || !engine.is_visible(record.content, user)) continue;
+    if (entry.problem_kind == Kind::kDamaged && record.target() != nullptr) continue;
     if (entry.problem_kind == Kind::kNone || entry.problem_kind == Kind::kNotFetched) continue;
     std::string cause(problem_name(entry.problem_kind));
     std::ranges::replace(cause, '-', '_');
@@ -252,7 +254,7 @@ void check_disk(const LocalEngine& engine, const DoctorRequest& request, const a
         facts->reserve_bytes = limits.expected_free(probe_disk(folder, *facts));
       },
       [facts, bytes, present, tell,
-       findings = bytes ? Findings() : judge_contents(engine)]() mutable {
+       findings = bytes ? Findings() : judge_contents(engine, request.user)]() mutable {
         findings.push_back(bytes ? judge_space(*facts, *bytes, present) : judge_disk(*facts));
         tell(response_of(findings));
       });
@@ -289,7 +291,8 @@ class DoctorService {
       std::vector<ContentId> only = contents_of(engine_, request);
       if (only.empty() && !request.id.empty()) only.emplace_back();  // matches no content
       return agent::session_of(std::make_shared<FetchMeter>(
-          engine_, only, [tell](const Findings& findings) { tell(response_of(findings)); }));
+          engine_, only, request.user,
+          [tell](const Findings& findings) { tell(response_of(findings)); }));
     }
     if (check == "disk")
       check_disk(engine_, request, tell);

@@ -15,10 +15,12 @@ add_library(p2p_engine STATIC
   cache/file_ledger.cc
   cache/folder_pins.cc
   cache/limits.cc
+  cache/lost_targets.cc
   cache/older.cc
   cache/retention.cc
   cache/scrubber.cc
   cache/store_suspects.cc
+  cache/superseded.cc
   consumer.cc
   consumers.cc
   contents.cc
@@ -35,9 +37,11 @@ add_library(p2p_engine STATIC
   fetch_progress.cc
   http_body.cc
   idle_list.cc
+  large_content.cc
   local_engine.cc
   network.cc
   notes.cc
+  path_access.cc
   places.cc
   private_transfers.cc
   read_ahead.cc
@@ -61,6 +65,7 @@ add_library(p2p_engine STATIC
   stored_list.cc
   stream.cc
   swarm_choice.cc
+  target_check.cc
   transfer.cc
   transfer_queries.cc
   url/download/blob_attempts.cc

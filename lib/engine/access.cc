@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "content/private_entries.h"
 #include "crypto/sha256.h"
 #include "engine/network.h"
 
@@ -15,6 +16,11 @@ bool is_cluster_key(const Secret& secret, const Network& network) {
 }
 
 }  // namespace
+
+bool has_private_paths(const Manifest& manifest) {
+  return manifest.archive ? std::ranges::count(private_entries(manifest), true) > 0
+                          : has_private_marks(manifest);
+}
 
 Access access_of(const EntryRecord& record, const Network& network) {
   if (!record.has_link_secret)

@@ -18,6 +18,9 @@ namespace p2p::engine {
 
 class Network;
 
+// Whether other users could not read some file or folder of it at its source.
+bool has_private_paths(const Manifest& manifest);
+
 // The hosts that may fetch a content from this one.
 enum class Access {
   kKey,     // hosts with a current cluster key

@@ -35,11 +35,16 @@ struct CacheEntry {
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
   std::optional<TargetCopy> former_target;  // a download into the store reuses its intact chunks
+  Requester placed_by;                      // the user who has named its target
   FileIds ids;  // of the objects of an unfinished blob, if a request has brought them
   std::int64_t started_ms = 0;      // see ObjectTable::started
   std::vector<ContentId> borrowed;  // older versions that the download reads
 
   bool is_complete() const { return record.is_complete(); }
+  // Its target has lost some chunks, and serves the others.
+  bool has_damaged_target() const {
+    return record.target() != nullptr && problem.kind == Problem::Kind::kDamaged;
+  }
   std::string title() const { return record.title(); }
   // These two also work while the list is unloaded.
   const Manifest* manifest_or_sample() const {
@@ -50,8 +55,9 @@ struct CacheEntry {
   }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
-    if (record.target() != nullptr) return record.has_updated_target() ? partial_bytes : 0;
-    if (record.is_seeded()) return reserved_bytes;  // for a copy into the store
+    // Outside the store, a complete entry reserves space only for a copy into it.
+    if (record.has_updated_target()) return partial_bytes;
+    if (!record.in_store()) return is_complete() ? reserved_bytes : 0;
     // A request counts only with the space that it has got, or concurrent ones would all be
     // refused.
     return (is_complete() || is_unknown ? record.stored_bytes()

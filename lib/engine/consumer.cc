@@ -82,6 +82,34 @@ bool Consumer::awaits_access() const { return blob && blob->access && !blob->acc
 
 bool Consumer::outlasts_changes() const { return listed || (blob && blob->read_directly); }
 
+bool Consumer::offers_target_for(const Manifest& content_manifest, bool is_restricted) {
+  const auto& offer = notes.offer;
+  if (!offer || !notes.remote_target || !is_waiting() || is_open()) return false;
+  if (wants_only_copy() || !is_large(content_manifest)) return false;
+  // The folder of a restricted entry is closed.
+  if (offer->may_clone && !(is_restricted && request.user)) return false;
+  if (can_read_at(*offer, content_manifest)) return true;
+
+  notes.offer.reset();
+  warn("the agent cannot read the target, so its store gets a copy of " + content_manifest.name +
+       " for other hosts; --copy none would save that space");
+  return false;
+}
+
+// The command's update finds the chunks that its target has, as any resumed download does.
+void Consumer::make_only_copy() {
+  notes.remote_target->become_only_copy();
+  if (std::exchange(notes.chunk_ranges, {}).empty()) return;
+  part.reset();
+  chunks.reset();
+}
+
+bool Consumer::may_read(const EntryRecord& record) const {
+  const LinkSource* const link = request.link();
+  return is_authorised || record.admits(request.user) ||
+         (link != nullptr && link->secret == record.psk);
+}
+
 void Consumer::post(std::function<void(const Events&)> deliver) {
   loop_.post([self = shared_from_this(), deliver = std::move(deliver)] {
     if (self->state_ != State::kClosed) deliver(self->events_);

@@ -5,7 +5,9 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 
+#include "engine/cache/entry_record.h"
 #include "engine/engine.h"
 #include "engine/reader.h"
 #include "engine/remote_target.h"
@@ -56,6 +58,13 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool wants_only_copy() const {
     return is_waiting() && notes.remote_target && notes.remote_target->is_only_copy();
   }
+  // Whether its target takes the place of the store for this content. If only the agent's lack of
+  // access is in the way, it tells the user.
+  bool offers_target_for(const Manifest& manifest, bool is_restricted);
+  // Its target must be on offer.
+  void make_only_copy();
+  // It has presented the link or the login of the content, or needs neither.
+  bool may_read(const EntryRecord& record) const;
   const std::shared_ptr<Reader>& reader() const { return reader_; }
   const std::shared_ptr<const Manifest>& manifest() const { return manifest_; }
 
@@ -94,6 +103,10 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   std::optional<Bitfield> chunks;
   bool has_space = false;   // its selection is reserved in the cache
   bool has_pinned = false;  // the operator had no pin before this request
+  // It needs no secret: the engine has a cluster key, or has checked its name or its URL.
+  bool is_authorised = false;
+  // The data of the entries that have the other objects, if it fetches only the changed ones.
+  std::set<std::filesystem::path> lenders;
   // Delivered when the download, which was cancelled for this consumer, has stopped writing.
   std::optional<Error> pending_failure;
 

@@ -45,6 +45,12 @@ void unite(Bitfield& chunks, const Bitfield& more) {
   chunks |= more;
 }
 
+Error has_other_link() {
+  return refused_error(
+      "the agent has this private content under another link, for another user; use that link, or "
+      "pass --no-agent");
+}
+
 Consumers::Consumers(const CacheEntry& entry, std::function<void()> on_need,
                      std::function<void()> on_change)
     : entry_(entry), on_need_(std::move(on_need)), on_change_(std::move(on_change)) {}
@@ -140,7 +146,9 @@ Selection Consumers::selection(const Filter& filter) const {
 void Consumers::apply_manifest(bool selects_chunks) {
   for (const auto& consumer : all(&Consumer::is_waiting)) {
     const Request& request = consumer->request;
-    if (consumer->demand == Demand::kManifest) {
+    if (!consumer->may_read(entry_.record)) {
+      consumer->fail(has_other_link());
+    } else if (consumer->demand == Demand::kManifest) {
       open(*consumer);
       consumer->complete({});
     } else if (!consumer->notes.chunk_ranges.empty()) {

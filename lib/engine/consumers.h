@@ -17,6 +17,9 @@ struct Selection {
   Bitfield chunks;       // of the parts; of size 0 if there are none
 };
 
+// For a consumer that may not read its content.
+Error has_other_link();
+
 class Consumers {
  public:
   using Filter = std::function<bool(const Consumer&)>;

@@ -1,5 +1,7 @@
 #include "engine/contents.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <set>
 
@@ -18,10 +20,12 @@
 #include "engine/cache/evictor.h"
 #include "engine/cache/older.h"
 #include "engine/network.h"
+#include "engine/path_access.h"
 #include "engine/siblings/siblings.h"
 #include "engine/stored_list.h"
 #include "engine/transfer_queries.h"
 #include "engine/url/sync/url_blob.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "storage/scan/scan.h"
@@ -200,6 +204,8 @@ void Contents::restore(Left left) {
       // At once, so that even the first request may take a missing manifest for lost.
       if (const auto held = catalog->load_manifest(entry.record))
         transfer.edit().set_manifest(held->manifest, false);
+      if (entry.record.exposure == Exposure::kUndecided)
+        expose_seeded_path(entry.record, !entry.manifest || has_private_paths(*entry.manifest));
       if (entry.listed_entries() >= kMinUnloadedEntries) transfer.edit().unload_list();
     } else if (entry.is_complete()) {
       // At once, or an early request would evict entries for files that are counted twice.
@@ -210,6 +216,22 @@ void Contents::restore(Left left) {
     }
     transfer.restore();
   }
+}
+
+// Versions up to 0.9.0 do not record who has seeded a path, so its owner stands in.
+void Contents::expose_seeded_path(const EntryRecord& record, bool has_private_paths) {
+  const auto examine = [path = record.source()] {
+    struct stat status {};
+    const bool exists = stat(path.c_str(), &status) == 0;
+    return std::pair(lies_in_closed_folder({path}),
+                     exists ? Requester(User{status.st_uid}) : Requester());
+  };
+  run_job(context_.loop, record.source(), net::Loop::Job::kShort, examine,
+          lifetime_.guard([=, this, id = record.content](const std::pair<bool, Requester>& found) {
+            if (get(id) == nullptr) return;
+            get(id)->edit().expose(has_private_paths || found.first);
+            get(id)->edit().add_user(found.second);
+          }));
 }
 
 Status Contents::reread(const ContentId& id) {
@@ -336,8 +358,23 @@ Transfer* Contents::get(const ContentId& id) const {
   return found == transfers_.end() ? nullptr : found->second.get();
 }
 
-Result<ContentId> Contents::find(const std::string& given) const {
-  if (const auto id = id_of_hex<ContentId>(given); id && get(*id) != nullptr) return *id;
+bool Contents::is_visible(const ContentId& id, const Requester& user) const {
+  const Transfer* const transfer = get(id);
+  return transfer != nullptr && (transfer->entry().record.admits(user) || transfer->is_replica());
+}
+
+std::optional<ContentId> Contents::find_whole_id(const std::string& text,
+                                                 const Requester& user) const {
+  const auto id = id_of_hex<ContentId>(text);
+  if (!id || get(*id) == nullptr) return std::nullopt;
+  // The id of a blob follows from its URL.
+  const bool is_link =
+      !entry(*id)->record.is_blob() && !context_.network.config().cluster_keys.empty();
+  return is_link || is_visible(*id, user) ? id : std::nullopt;
+}
+
+Result<ContentId> Contents::find(const std::string& given, const Requester& user) const {
+  if (const auto id = find_whole_id(given, user)) return *id;
 
   const std::string text = origin::without_sas(given);
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
@@ -346,6 +383,10 @@ Result<ContentId> Contents::find(const std::string& given) const {
   if (looks_like_id(text)) absl::StrAppend(&advice, ". ", kHowToGetLink);
   for (const auto& [id, transfer] : transfers_) {
     const EntryRecord& record = transfer->entry().record;
+    if (!is_visible(id, user)) {
+      if (link_text_of(id) == text && find_whole_id(id.hex(), user)) return id;
+      continue;
+    }
     if (id.hex() == text || (record.is_blob() && record.blob()->digest.hex() == text)) return id;
     const auto is_swarm = [&](const Secret& psk) {
       return swarm_id_of(record.content, psk).hex().starts_with(text);
@@ -382,9 +423,9 @@ Result<ContentId> Contents::find(const std::string& given) const {
                      absl::StrJoin(each, ", "), found.size() > each.size() ? ", ..." : "");
 }
 
-Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
-  if (const auto id = id_of_hex<ContentId>(text); id && get(*id) != nullptr)
-    return std::vector{*id};
+Result<std::vector<ContentId>> Contents::find_all(const std::string& text,
+                                                  const Requester& user) const {
+  if (const auto id = find_whole_id(text, user)) return std::vector{*id};
 
   const std::string name = origin::without_sas(text);
   const auto is_named = [&](const EntryRecord& record) {
@@ -392,7 +433,8 @@ Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const
   };
   std::vector<ContentId> blobs;
   for (const auto& [id, transfer] : transfers_)
-    if (const EntryRecord& record = transfer->entry().record; record.is_blob() && is_named(record))
+    if (const EntryRecord& record = transfer->entry().record;
+        record.is_blob() && is_named(record) && is_visible(id, user))
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
 
@@ -401,7 +443,7 @@ Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const
     return word.size() == 2 * sizeof(ContentId) && std::ranges::all_of(word, absl::ascii_isxdigit);
   };
   if (!std::ranges::all_of(words, is_id)) words = {text};
-  for (const std::string& word : words) P2P_SET(blobs.emplace_back(), find(word));
+  for (const std::string& word : words) P2P_SET(blobs.emplace_back(), find(word, user));
   return blobs;
 }
 

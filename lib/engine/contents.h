@@ -53,9 +53,13 @@ class Contents {
   void flush();
   // By what `p2p list` and a tracker's page show: a name, a seeded path, or a prefix of the content
   // id (in hex, or as in a link) or of the swarm id. kUsage unless exactly one content matches.
-  Result<ContentId> find(const std::string& given) const;
+  // It finds only what is visible to the user. Under a cluster key, the whole id is a link.
+  Result<ContentId> find(const std::string& given, const Requester& user = {}) const;
   // The same, but the name of an image gives all its blobs.
-  Result<std::vector<ContentId>> find_all(const std::string& text) const;
+  Result<std::vector<ContentId>> find_all(const std::string& text,
+                                          const Requester& user = {}) const;
+  // False for an unknown id. A replica belongs to the cluster, and so is visible to all.
+  bool is_visible(const ContentId& id, const Requester& user) const;
   // The length of a blob that is stored or being fetched.
   std::optional<std::uint64_t> bytes_of_blob(const ContentId& id) const;
   // The same for a public file in any entry.
@@ -73,6 +77,8 @@ class Contents {
 
  private:
   void restore(Left left);
+  void expose_seeded_path(const EntryRecord& record, bool has_private_paths);
+  std::optional<ContentId> find_whole_id(const std::string& text, const Requester& user) const;
   void erase(const ContentId& id);
 
   Context& context_;
@@ -83,6 +89,7 @@ class Contents {
   mutable std::set<ContentId> may_have_objects_;
   // The same for single files that are named by their digest, such as the layers of images.
   mutable std::set<ContentId> may_have_layers_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

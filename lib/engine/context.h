@@ -18,6 +18,7 @@ namespace p2p::engine {
 class Cache;
 class CheckNotes;
 class Evictor;
+class LostTargets;
 class Network;
 class Siblings;
 class SwarmTap;
@@ -46,9 +47,10 @@ struct Context {
   std::shared_ptr<origin::Client> origins;
   bool is_daemon = false;  // see EngineConfig
   OnFetcherGone on_fetcher_gone = nullptr;
-  // Both are null in an engine without a cache.
+  // These three are null in an engine without a cache.
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
+  LostTargets* lost_targets = nullptr;
   std::function<void(const EntryRecord&)> on_sealed = nullptr;
   // See Contents::older_versions_of().
   std::function<OpenOldSources(const ContentId&)> find_older = nullptr;

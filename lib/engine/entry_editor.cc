@@ -2,6 +2,7 @@
 
 #include "absl/time/clock.h"
 #include "crypto/digest.h"
+#include "engine/access.h"
 
 namespace p2p::engine {
 
@@ -106,8 +107,10 @@ void EntryEditor::use_target(TargetCopy target) {
 }
 
 void EntryEditor::move_to_store(std::int64_t now) {
+  const bool was_seeded = entry_.record.is_seeded();
   record().move_to_store();
-  if (!std::exchange(record().is_transient, false)) record().pins.try_emplace(kOperator);
+  if (!std::exchange(record().is_transient, false) && was_seeded)
+    record().pins.try_emplace(kOperator);
   mark_verified(now);
 }
 
@@ -161,6 +164,9 @@ void EntryEditor::describe(const BlobSource& blob, bool is_hosted) {
 void EntryEditor::set_manifest(std::shared_ptr<const Manifest> manifest, bool is_new) {
   entry_.manifest = std::move(manifest);
   entry_.unloaded.reset();
+  const EntryRecord& known = entry_.record;
+  if (known.exposure == Exposure::kUndecided && !known.is_blob() && !known.is_seeded())
+    expose(has_private_paths(*entry_.manifest));
   if (!is_new) return;
   record().name = entry_.manifest->name;
   record().bytes = entry_.manifest->layout().total_bytes;
@@ -200,7 +206,35 @@ void EntryEditor::set_access(const EntryRecord& other) {
   };
   // A cluster key is not saved, so a rotation writes nothing.
   if (!entry_.record.has_link_secret && !other.has_link_secret) entry_.record.psk = other.psk;
+  // No peer has confirmed the link of the earlier users.
+  const bool has_other_secret = entry_.record.has_link_secret && entry_.record.psk != other.psk;
+  if (has_other_secret && !other.is_blob() && entry_.record.exposure == Exposure::kUndecided)
+    record().users.clear();
   if (fields(entry_.record) != fields(other)) fields(record()) = fields(other);
+}
+
+void EntryEditor::expose(bool is_private) {
+  if (entry_.record.exposure == Exposure::kOpen) return;
+  record().exposure = is_private ? Exposure::kRestricted : Exposure::kOpen;
+  if (!is_private) record().users.clear();
+}
+
+void EntryEditor::add_user(const Requester& user) {
+  if (!entry_.record.admits(user)) record().users.insert(user->id);
+}
+
+void EntryEditor::add_place(std::uint64_t place, std::size_t most) {
+  set_superseded(false);
+  if (std::ranges::count(entry_.record.places, place) > 0) return;
+  std::vector<std::uint64_t>& places = record().places;
+  places.push_back(place);
+  if (places.size() > most) places.erase(places.begin());
+}
+
+void EntryEditor::set_superseded(bool is_superseded) {
+  if (entry_.record.is_superseded == is_superseded) return;
+  record().is_superseded = is_superseded;
+  if (!is_superseded) record().base = {};
 }
 
 void EntryEditor::set_pin_volume(const std::string& owner, const std::string& volume) {

@@ -38,7 +38,8 @@ class EntryEditor {
   void on_selection_stored();
   // This target has the complete data.
   void use_target(TargetCopy target);
-  // A seeded path was copied into the store, and now stays there.
+  void set_placed_by(Requester user) { entry_.placed_by = std::move(user); }
+  // A seeded path or a target was copied into the store, and now stays there.
   void move_to_store(std::int64_t now);
   // Gives up a seeded path or a target, so that the store must fetch the data.
   void leave_place();
@@ -69,6 +70,9 @@ class EntryEditor {
   void set_runs_until(std::int64_t time) { record().runs_until = time; }
   // Takes the secret and the addresses of `other`.
   void set_access(const EntryRecord& other);
+  // A request has shown whether the content is private; see Exposure.
+  void expose(bool is_private);
+  void add_user(const Requester& user);
   void pin(const std::string& owner, std::uint64_t release) { record().pins[owner] = release; }
   // Returns the pin, if there was one.
   Pins::node_type unpin(const std::string& owner) { return record().pins.extract(owner); }
@@ -76,6 +80,12 @@ class EntryEditor {
   void set_pin_volume(const std::string& owner, const std::string& volume);
   void set_transient(bool is_transient) { record().is_transient = is_transient; }
   void end_lower_reserve() { is_dirty_ |= std::exchange(entry_.record.predates_reserve, false); }
+
+  // See engine/cache/superseded.h.
+  void add_place(std::uint64_t place, std::size_t most);
+  void remove_place(std::uint64_t place) { std::erase(record().places, place); }
+  void set_superseded(bool is_superseded);
+  void set_base(DeltaBase base) { record().base = std::move(base); }
 
   // Its space in the cache, which is not saved.
   void set_touched(Time now) { entry_.touched = now; }

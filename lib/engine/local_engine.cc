@@ -11,8 +11,10 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/cache/folder_pins.h"
+#include "engine/cache/lost_targets.h"
 #include "engine/cache/scrubber.h"
 #include "engine/cache/store_suspects.h"
+#include "engine/cache/superseded.h"
 #include "engine/network.h"
 #include "engine/seed/seeder.h"
 #include "engine/siblings/siblings.h"
@@ -25,6 +27,7 @@
 #include "net/jobs.h"
 #include "net/log.h"
 #include "origin/url.h"
+#include "storage/files/open_files.h"
 
 namespace p2p::engine {
 namespace {
@@ -231,16 +234,13 @@ Status LocalEngine::start() {
         [this](const ContentId& id) { contents_->query<void>(id, &Transfer::wake); });
     scrubber_ = std::make_unique<Scrubber>(*context_, *contents_);
     suspects_ = std::make_unique<StoreSuspects>(*context_, *contents_);
+    lost_targets_ = std::make_unique<LostTargets>(context_->loop, *context_->cache);
+    context_->lost_targets = lost_targets_.get();
   }
   context_->on_sealed = [this](const EntryRecord& record) {
     if (record.is_pinned() && record.is_blob() && record.blob()->kind == BlobKind::kUrl)
       remove_other_versions(*contents_, record.blob()->digest, true);
-    // An update has replaced the version that was served from there.
-    if (record.target() != nullptr)
-      for (const auto& [id, transfer] : contents_->awake())
-        if (const TargetCopy* const other = transfer->entry().record.target();
-            other != nullptr && id != record.content && other->path == record.target()->path)
-          transfer->check_files();
+    if (record.target() != nullptr) on_placed(record.content, record.target()->path, true, {});
     if (record.is_blob() && record.blob()->selection != 0) check_notes_->update_offers();
   };
   P2P_TRY(network_->start(config_.is_daemon));
@@ -318,6 +318,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   copy.tree.cuts_at_files = true;  // the cuts to try first
   copy.is_transient = true;
   copy.manifest = link->local_copy->manifest;
+  copy.user = request.user;
   seeder_->seed(copy, [this, consumer](const Result<Link>& seeded) {
     if (!seeded && !context_->cache) return consumer->fail(seeded.error());
     if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");
@@ -334,7 +335,7 @@ Result<ContentId> LocalEngine::content_of(const Consumer& consumer) const {
   if (consumer.blob) return blob_id(consumer.blob->digest, consumer.blob->blob_kind());
   const Request& request = consumer.request;
   if (const auto* const stored = std::get_if<StoredSource>(&request.source)) {
-    P2P_ASSIGN(const ContentId id, contents_->find(stored->text));
+    P2P_ASSIGN(const ContentId id, contents_->find(stored->text, request.user));
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
     const CacheEntry& entry = transfer->entry();
     if (entry.record.is_blob() && !entry.is_complete() && transfer->step() == Step::kIdle)
@@ -362,6 +363,10 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   notes_->end_question(id);
   context_->close_tap(id);
   P2P_ASSIGN(Transfer * transfer, contents_->entry_for(id, *consumer));
+  consumer->is_authorised = request.link() == nullptr || !network_->config().cluster_keys.empty();
+  if (transfer != nullptr && transfer->entry().record.exposure == Exposure::kRestricted &&
+      !consumer->may_read(transfer->entry().record))
+    return has_other_link();
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
       return exists_error(Cause::kInUse, transfer->entry().title() + " is in use at another path");
@@ -431,8 +436,10 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
     if (other->request.detach && other->request.part == request.part &&
         secret_of(other->request) == secret_of(request))
       other->complete({});
-  transfer.attach(
-      std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events)));
+  const auto worker =
+      std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events));
+  worker->is_authorised = consumer->is_authorised;
+  transfer.attach(worker);
   transfer.edit().save([consumer](const Status& saved) {
     saved ? consumer->complete({}) : consumer->fail(saved.error());
   });
@@ -444,6 +451,10 @@ void LocalEngine::serve_updated(UpdatedTarget target, OnDone done) {
   if (const Status usable = check_link(target.link, *network_); !usable)
     return refuse(std::move(done), usable.error());
   const Transfer* const known = contents_->get(id);
+  // A user must not get at a restricted content by claiming to have it.
+  if (known != nullptr && !known->entry().record.admits(target.user) &&
+      network_->config().cluster_keys.empty() && target.link.secret != known->entry().record.psk)
+    return refuse(std::move(done), has_other_link());
   if (known != nullptr && !known->accepts_updated_target())
     return context_->cache->change(nullptr, std::move(done));
 
@@ -462,7 +473,7 @@ void LocalEngine::serve_updated(UpdatedTarget target, OnDone done) {
       transfer->edit().set_transient(true);
     }
     notes_->end_question(id);
-    transfer->serve_updated(target.path, target.link, *manifest, done);
+    transfer->serve_updated(target.path, target.link, *manifest, target.user, done);
     return {};
   };
   run_job(
@@ -473,7 +484,24 @@ void LocalEngine::serve_updated(UpdatedTarget target, OnDone done) {
       }));
 }
 
+void LocalEngine::on_placed(const ContentId& id, const std::string& path, bool replaces,
+                            const Requester& user) {
+  if (!stopping()) engine::on_placed(*contents_, id, path, replaces, user);
+}
+
 // ---- the cache ----
+
+bool LocalEngine::is_visible(const ContentId& id, const Requester& user) const {
+  return contents_->is_visible(id, user);
+}
+
+void LocalEngine::admit(const std::vector<ContentId>& ids, const Requester& user) {
+  for (const ContentId& id : ids)
+    if (Transfer* const transfer = contents_->get(id)) {
+      transfer->edit().add_user(user);
+      transfer->edit().flush();
+    }
+}
 
 Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
   Transfer* const transfer = contents_->get(id);
@@ -513,10 +541,13 @@ LocalEngine::Totals LocalEngine::totals() const {
 
 bool LocalEngine::stopping() const { return context_->is_stopping(); }
 
-Result<ContentId> LocalEngine::find(const std::string& text) const { return contents_->find(text); }
+Result<ContentId> LocalEngine::find(const std::string& text, const Requester& user) const {
+  return contents_->find(text, user);
+}
 
-Result<std::vector<ContentId>> LocalEngine::find_all(const std::string& text) const {
-  return contents_->find_all(text);
+Result<std::vector<ContentId>> LocalEngine::find_all(const std::string& text,
+                                                     const Requester& user) const {
+  return contents_->find_all(text, user);
 }
 
 std::uint64_t LocalEngine::stored_bytes() const { return contents_->stored_bytes(); }
@@ -571,14 +602,16 @@ bool LocalEngine::is_needed_by_peers() const {
       contents_->all(), [](const auto& each) { return engine::is_needed_by_peers(*each.second); });
 }
 
-void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListed done) {
+void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListed done,
+                       const Requester& user) {
   if (pinned_and) std::sort(pinned_and->begin(), pinned_and->end());
-  seeder_->check_paths([this, ids = std::move(pinned_and), done = std::move(done)] {
+  seeder_->check_paths([this, user, ids = std::move(pinned_and), done = std::move(done)] {
     const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
     std::vector<ListedContent> rows;
     for (const auto& [id, transfer] : contents_->all()) {
       const bool is_selected = !ids || std::binary_search(ids->begin(), ids->end(), id);
       if (!is_selected && !transfer->entry().record.is_pinned()) continue;
+      if (!is_visible(id, user)) continue;
 
       ContentReport each = report_of(*context_, *transfer);
       each.in_use |= borrowed.contains(id);
@@ -592,9 +625,9 @@ void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListe
 }
 
 // Reports the first error, after all contents of that name are changed.
-void LocalEngine::change_all(const std::string& content, OnChanged done,
+void LocalEngine::change_all(const std::string& content, const Requester& user, OnChanged done,
                              const std::function<void(const ContentId&, OnDone)>& change) {
-  const auto ids = find_all(content);
+  const auto ids = find_all(content, user);
   if (!ids) return refuse([done](const Status& why) { done(why.error()); }, ids.error());
   struct Outcome {
     std::size_t left;
@@ -619,24 +652,25 @@ void LocalEngine::change_all(const std::string& content, OnChanged done,
   outcome->result->owners.assign(all_owners.begin(), all_owners.end());
 }
 
-void LocalEngine::set_pinned(const std::string& content, const PinChange& change, OnChanged done) {
+void LocalEngine::set_pinned(const std::string& content, const PinChange& change, OnChanged done,
+                             const Requester& user) {
   // The entries with the unchanged objects may have been evicted.
   const std::string url = origin::without_sas(content);
-  if (change.pinned && context_->stores_changes && find_all(url + kChangedFiles))
+  if (change.pinned && context_->stores_changes && find_all(url + kChangedFiles, user))
     return refuse([done](const Status& why) { done(why.error()); },
                   usage_error("the store has only the changes of some updates of ", url, "; ",
                               kHowToStoreWhole));
 
-  change_all(content, std::move(done),
+  change_all(content, user, std::move(done),
              [&](const ContentId& id, OnDone then) { set_pinned(id, change, std::move(then)); });
 }
 
-void LocalEngine::remove(const std::string& content, OnChanged done) {
+void LocalEngine::remove(const std::string& content, OnChanged done, const Requester& user) {
   // A URL may name several versions, and a refused command must remove none of them.
-  for (const ContentId& id : find_all(content).value_or({}))
+  for (const ContentId& id : find_all(content, user).value_or({}))
     if (const Status allowed = check_removable(id); !allowed)
       return refuse([done](const Status& why) { done(why.error()); }, allowed.error());
-  change_all(content, std::move(done),
+  change_all(content, user, std::move(done),
              [&](const ContentId& id, OnDone then) { remove(id, std::move(then)); });
 }
 
@@ -672,7 +706,11 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   if (change.pinned) {
     edit.set_pin_volume(owner, "");
     edit.pin(owner, change.release);
+    edit.set_superseded(false);
     folder_pins_->check(id, owner);
+    on_pinned(*contents_, owner, change.release);
+  } else if (before.contains(owner)) {
+    on_unpinned(**transfer, owner, before.at(owner));
   }
   edit.save(lifetime_.guard(
       [this, id, owner, adds_operator, before, done = std::move(done)](const Status& saved) {
@@ -687,11 +725,13 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
 
 std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {
   const auto release = [this, id, kept = context_->replicas.emplace(id, owner)](void*) {
+    const bool was_of_release = is_owned_by_release(kept->second);
     context_->replicas.erase(kept);
     // A blob's idle time starts now, since its replica may have had no handle.
     Transfer* const transfer = stopping() ? nullptr : contents_->get(id);
-    if (transfer != nullptr && transfer->entry().record.is_blob() && !transfer->is_replica())
-      transfer->edit().touch(context_->store_time());
+    if (transfer == nullptr || transfer->is_replica()) return;
+    if (transfer->entry().record.is_blob()) transfer->edit().touch(context_->store_time());
+    was_of_release ? transfer->supersede() : transfer->wake();
   };
   return {this, release};
 }
@@ -754,10 +794,10 @@ void LocalEngine::remove(const ContentId& id, OnDone done) {
   contents_->remove(id, std::move(done));
 }
 
-void LocalEngine::remove_unused(std::function<void(std::uint64_t)> done) {
-  folder_pins_->check([this, done = std::move(done)] {
+void LocalEngine::remove_unused(std::function<void(std::uint64_t)> done, const Requester& user) {
+  folder_pins_->check([this, user, done = std::move(done)] {
     const std::uint64_t before = contents_->stored_bytes();
-    evictor_->evict_unused();
+    evictor_->evict_unused(user);
     context_->cache->change(nullptr, [done, bytes = before - contents_->stored_bytes()](
                                          const Status&) { done(bytes); });
   });
@@ -781,6 +821,10 @@ void LocalEngine::tick() {
   network_->tick();
   seeder_->tick();
   for (const auto& [id, transfer] : contents_->awake()) transfer->tick();
+  // An open file would keep its disk from being unmounted. Closing it may wait for that disk.
+  if (config_.is_daemon)
+    for (auto& [mount, close] : OpenFiles::take_idle())
+      context_->loop.work(mount, net::Loop::Job::kShort, std::move(close), [] {});
   if (evictor_) evictor_->tick();
   siblings_->tick();
   check_notes_->update_offers();

@@ -38,6 +38,7 @@ struct UpdatedTarget {
   std::string path;                              // absolute
   std::string identity;                          // identity_of() the path, as the command sees it
   std::function<Result<Bytes>()> read_manifest;  // blocks
+  Requester user = {};
 };
 
 struct EngineConfig {
@@ -80,13 +81,24 @@ class LocalEngine : public Engine {
   // Serves the target as that of `--copy none`, unless the host has the content elsewhere. Fails,
   // and changes nothing, if this process cannot read it. Needs a cache.
   void serve_updated(UpdatedTarget target, OnDone done);
+  // A command has copied the content to this path; see engine/cache/superseded.h.
+  void on_placed(const ContentId& id, const std::string& path, bool replaces,
+                 const Requester& user);
+
+  // A method that takes a user acts as if the contents that are not visible to that user were
+  // absent.
+  bool is_visible(const ContentId& id, const Requester& user) const;
+  // The user has presented the login for these blobs.
+  void admit(const std::vector<ContentId>& ids, const Requester& user);
   // With `pinned_and`, it lists only the pinned contents and these.
-  void list(std::optional<std::vector<ContentId>> pinned_and, OnListed done);
+  void list(std::optional<std::vector<ContentId>> pinned_and, OnListed done,
+            const Requester& user = {});
   // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all
   // its blobs. Success means that the change survives a crash.
-  void set_pinned(const std::string& content, const PinChange& change, OnChanged done);
+  void set_pinned(const std::string& content, const PinChange& change, OnChanged done,
+                  const Requester& user = {});
   // Also removes a content that is pinned or being fetched. Cause::kInUse while it is read or held.
-  void remove(const std::string& content, OnChanged done);
+  void remove(const std::string& content, OnChanged done, const Requester& user = {});
   void set_pinned(const ContentId& id, const PinChange& change, OnDone done);
   void remove(const ContentId& id, OnDone done);
   // Marks the content as a replica while the result exists, which must not outlive the engine. Its
@@ -102,8 +114,9 @@ class LocalEngine : public Engine {
   std::vector<std::string> owners(const ContentId& id) const;
 
   // See Contents.
-  Result<ContentId> find(const std::string& text) const;
-  Result<std::vector<ContentId>> find_all(const std::string& text) const;
+  Result<ContentId> find(const std::string& text, const Requester& user = {}) const;
+  Result<std::vector<ContentId>> find_all(const std::string& text,
+                                          const Requester& user = {}) const;
   std::uint64_t stored_bytes() const;
   std::vector<ContentReport> report() const;
   // Much cheaper than report(), since each command asks for it.
@@ -136,7 +149,7 @@ class LocalEngine : public Engine {
   // See Evictor.
   void mark_used(const std::vector<ContentId>& ids);
   void set_running(const std::vector<ContentId>& ids, bool has_pressure);
-  void remove_unused(std::function<void(std::uint64_t bytes)> done);
+  void remove_unused(std::function<void(std::uint64_t bytes)> done, const Requester& user = {});
   void make_space_for_copy(std::uint64_t device, std::uint64_t bytes,
                            std::function<void(bool)> done);
 
@@ -159,7 +172,7 @@ class LocalEngine : public Engine {
   Result<Transfer*> existing(const ContentId& id) const;
   void refuse(OnDone done, Error why);
   Status check_removable(const ContentId& id) const;
-  void change_all(const std::string& content, OnChanged done,
+  void change_all(const std::string& content, const Requester& user, OnChanged done,
                   const std::function<void(const ContentId&, OnDone)>& change);
   void tick();
   void tidy();
@@ -169,9 +182,10 @@ class LocalEngine : public Engine {
   const std::unique_ptr<Network> network_;
   const std::unique_ptr<struct Context> context_;
   const std::unique_ptr<Contents> contents_;
-  std::unique_ptr<Evictor> evictor_;  // these three are null without a cache
+  std::unique_ptr<Evictor> evictor_;  // these four are null without a cache
   std::unique_ptr<class Scrubber> scrubber_;
   std::unique_ptr<StoreSuspects> suspects_;
+  std::unique_ptr<class LostTargets> lost_targets_;
   const std::unique_ptr<Seeder> seeder_;
   const std::unique_ptr<class FolderPins> folder_pins_;
   const std::unique_ptr<Notes> notes_;

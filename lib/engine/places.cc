@@ -1,6 +1,7 @@
 #include "engine/places.h"
 
 #include "engine/cache/cache.h"
+#include "engine/cache/lost_targets.h"
 #include "engine/transfer.h"
 #include "net/log.h"
 #include "os/state_file.h"
@@ -93,7 +94,7 @@ bool OnlyCopies::accepts_updated_target() const {
   if (entry.is_unknown || entry.is_repairing || entry.has_damaged) return false;
   if (needs_store() || !entry.record.spare_paths.empty()) return false;
   if (consumers.any(&Consumer::wants_files)) return false;
-  if (entry.record.has_updated_target()) return true;
+  if (entry.record.has_updated_target() || entry.has_damaged_target()) return true;
 
   // The store may be about to have it all.
   const bool has_all_chunks = consumers.is_readable() && consumers.have().all();
@@ -104,6 +105,23 @@ bool OnlyCopies::accepts_updated_target() const {
 std::shared_ptr<Consumer> OnlyCopies::next_recipient() const {
   const auto all = transfer.consumers().all(&Consumer::wants_only_copy);
   return all.empty() || needs_store() || transfer.entry().is_repairing ? nullptr : all.front();
+}
+
+std::shared_ptr<Consumer> OnlyCopies::offering_recipient() {
+  const CacheEntry& entry = transfer.entry();
+  if (!context.cache || needs_store() || entry.is_repairing) return nullptr;
+  // A download that has begun in the store goes on there.
+  const bool is_for_store =
+      entry.partial_bytes > 0 || context.lost_targets->contains(entry.record.content);
+
+  for (const auto& consumer : transfer.consumers().all()) {
+    const bool is_update = !consumer->notes.chunk_ranges.empty();
+    if ((is_for_store && !is_update) || !consumer->may_read(entry.record)) continue;
+    if (!consumer->offers_target_for(*entry.manifest, entry.record.is_restricted())) continue;
+    consumer->make_only_copy();
+    return consumer;
+  }
+  return nullptr;
 }
 
 bool OnlyCopies::takes_over(const Consumer& consumer) const {
@@ -126,32 +144,56 @@ void OnlyCopies::on_part_placed() {
   is_needed ? steps.download(false) : steps.remove_if_disposable();
 }
 
+Consumers::Filter OnlyCopies::needs_data() const {
+  return [is_updated = transfer.entry().record.has_updated_target(),
+          moves = needs_store()](const Consumer& each) {
+    if (is_updated && each.notes.remote_target) return needs_download(each);
+    // `p2p verify` must report the damage, and not hide it behind a second copy.
+    const bool is_fetch = each.notes.remote_target && each.is_waiting();
+    if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return is_fetch;
+    return needs_download(each);
+  };
+}
+
+// A command that was copying from the target starts over, so that the store stays out of it.
+void OnlyCopies::fail_others(const Error& why, const Consumers::Filter& goes_on) {
+  const Download* const download = transfer.last_download();
+  const Consumer* const recipient = download != nullptr ? download->recipient().get() : nullptr;
+  transfer.consumers().fail(why.on(Side::kStore), [&](const Consumer& each) {
+    return !goes_on(each) && &each != recipient;
+  });
+}
+
+bool OnlyCopies::keep_rest(const Error& why) {
+  const Consumers::Filter goes_on = needs_data();
+  if (transfer.entry().record.has_updated_target() || transfer.consumers().any(goes_on))
+    return false;
+  fail_others(why, goes_on);
+  return true;
+}
+
+void OnlyCopies::lose(const std::string& why) {
+  const CacheEntry& entry = transfer.entry();
+  if (entry.record.bytes > large_bytes() || entry.listed_entries() > kLargeFiles)
+    context.lost_targets->add(entry.record.content);
+  leave(why);
+}
+
 void OnlyCopies::leave(const std::string& why) {
   const EntryRecord& record = transfer.entry().record;
   Consumers& consumers = transfer.consumers();
   net::log_info("no longer serving ", record.title(), " from ", record.target()->path, ": ", why);
-  const Download* const download = transfer.last_download();
-  const auto recipient = download != nullptr ? download->recipient() : nullptr;
-  const bool was_updated = record.has_updated_target();
-  const bool is_given_up = was_updated && !needs_store();
+  const bool is_given_up = record.has_updated_target() && !needs_store();
+  const Consumers::Filter goes_on = needs_data();
+  fail_others(corrupt_error(why), goes_on);
   steps.unhost();
   transfer.edit().leave_place();
   if (is_given_up) transfer.edit().forget_former_target();
 
-  const auto needs_data = [was_updated, moves = needs_store()](const Consumer& each) {
-    if (was_updated && each.notes.remote_target) return needs_download(each);
-    // `p2p verify` must report the damage, and not hide it behind a second copy.
-    if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
-    return needs_download(each);
-  };
-  // A command that was copying from it starts over, so that the store stays out of it.
-  consumers.fail(corrupt_error(why).on(Side::kStore), [&](const Consumer& each) {
-    return !needs_data(each) && &each != recipient.get();
-  });
-  for (const auto& consumer : consumers.all(needs_data))
+  for (const auto& consumer : consumers.all(goes_on))
     choice.adopt(consumer->request, consumer->blob);
 
-  const bool is_needed = consumers.any(needs_data);
+  const bool is_needed = consumers.any(goes_on);
   const bool has_part = transfer.entry().partial_bytes > 0;
   transfer.edit().set_transient(!is_needed && !has_part && record.spare_paths.empty());
   transfer.edit().save();

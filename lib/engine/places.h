@@ -47,7 +47,8 @@ class SeededPaths : PlaceRules {
   unsigned failovers_ = 0;  // from paths that may be intact
 };
 
-// The targets of `--copy none` and of updates, which their users may delete at any time.
+// The targets of large fetches, of `--copy none` and of updates, which their users may delete at
+// any time.
 class OnlyCopies : PlaceRules {
  public:
   explicit OnlyCopies(const PlaceRules& rules) : PlaceRules(rules) {}
@@ -57,6 +58,8 @@ class OnlyCopies : PlaceRules {
   bool accepts_updated_target() const;
   // The consumer whose target the next download writes to. Null: the store.
   std::shared_ptr<Consumer> next_recipient() const;
+  // The same once the manifest is known, for a large content; see engine/large_content.h.
+  std::shared_ptr<Consumer> offering_recipient();
   // Whether a download of some chunks into the store must give way to this new consumer's target.
   bool takes_over(const Consumer& consumer) const;
   // The recipient's target has its files. They are not the whole content, so they are not served.
@@ -64,9 +67,19 @@ class OnlyCopies : PlaceRules {
   // Remaining requests download the content again. Without any, the entry is removed,
   // unless it has the chunks of an update.
   void leave(const std::string& why);
+  // The same for a target of which the agent can serve nothing; see LostTargets.
+  void lose(const std::string& why);
+  // The target has lost some chunks. Returns whether it goes on serving the others, which it does
+  // unless a request needs them all.
+  bool keep_rest(const Error& why);
   // After a move into the store has failed, or has needed only a part of an updated target. If the
   // target is damaged, it is left again.
   bool return_to_target();
+
+ private:
+  // Whether the consumer goes on with a new download if the target is left.
+  Consumers::Filter needs_data() const;
+  void fail_others(const Error& why, const Consumers::Filter& goes_on);
 };
 
 }  // namespace p2p::engine

@@ -14,6 +14,8 @@ class RemoteTarget {
 
   // True: the target is to be the host's only copy, and open() is used in place of offer().
   virtual bool is_only_copy() const = 0;
+  // Makes it so, for a request with a TargetOffer that is not open yet. On the loop's thread.
+  virtual void become_only_copy() = 0;
   // As Store::open(). Blocks.
   virtual Result<std::unique_ptr<DownloadStore>> open(std::shared_ptr<const Manifest> manifest,
                                                       const ContentId& content,

@@ -15,6 +15,8 @@
 #include "content/link.h"
 #include "content/object_list.h"
 #include "content/part.h"
+#include "engine/large_content.h"
+#include "engine/user.h"
 #include "net/transport/bandwidth.h"
 #include "origin/client.h"
 #include "storage/download/store.h"
@@ -181,6 +183,7 @@ struct Request {
   bool detach = false;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
+  Requester user = {};  // set by the agent
 
   // Null for other sources.
   LinkSource* link() { return std::get_if<LinkSource>(&source); }
@@ -216,6 +219,11 @@ struct AttemptNotes {
   std::optional<ProvenRanges> proven = std::nullopt;
   // If the content fits on the disk only without this copy, the store counts as full.
   std::optional<PlannedCopy> planned_copy = std::nullopt;
+
+  std::optional<TargetOffer> offer = std::nullopt;
+
+  // From a command that copies its own files into the store: other users cannot enter their folder.
+  bool has_closed_source = false;
 
   // From the agent: gets the chunks as they arrive.
   std::shared_ptr<RemoteTarget> remote_target = nullptr;

@@ -158,8 +158,11 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   };
   is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());
   only_reopens_part_ &= !wants_data;
+  if (consumer->notes.has_closed_source) edit_.expose(true);
   consumers_.add(consumer);
   list_timer_.on_used();
+  if (consumer->is_passive() && entry_.has_damaged_target())
+    consumer->fail(corrupt_error(entry_.problem.text));
   if (!needs_work || stage_.is(Step::kServing)) load_list();
   if (!needs_work) return update();
 
@@ -167,6 +170,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
     consumer->warn(entry_.record.name + ": " + unverified_);
   consumer->has_pinned = edit_.on_request(consumer->pins);
   if (wants_data && context_.cache && !entry_.record.is_seeded()) edit_.set_transient(false);
+  if (wants_data && !consumer->is_passive() && !request.verifies) edit_.set_superseded(false);
   edit_.touch(context_.store_time());
   const bool lacks_chunks = download_ && !(consumers_.is_readable() && consumers_.have().all());
   if (stage_.is(Step::kIdle))
@@ -206,6 +210,7 @@ void Transfer::on_moved() {
 // Brings everything in line with the consumers.
 void Transfer::update() {
   wake();
+  add_users();
   if (entry_.manifest) consumers_.apply_manifest(context_.cache != nullptr);
   // Most requests end in the second in which their completion was saved.
   if (consumers_.prune()) {
@@ -229,6 +234,25 @@ void Transfer::update() {
   remove_if_disposable();
 }
 
+void Transfer::add_users() {
+  const EntryRecord& record = entry_.record;
+  if (!record.is_restricted()) return;
+  for (const auto& consumer : consumers_.all()) {
+    // The listing of a bucket needs no permission to read its objects.
+    const bool is_unchecked =
+        consumer->awaits_access() || (record.is_blob() && consumer->demand == Demand::kManifest);
+    if (!is_unchecked && consumer->may_read(record)) edit_.add_user(consumer->request.user);
+  }
+}
+
+void Transfer::supersede(const std::string& path) {
+  edit_.set_superseded(true);
+  edit_.touch(context_.store_time());
+  const TargetCopy* const target = entry_.record.target();
+  if (target != nullptr && entry_.is_complete() && target->path == path)
+    only_copies_.leave("an update has replaced it");
+}
+
 void Transfer::remove_if_disposable() {
   const auto is_disposable = [this] {
     return entry_.record.is_transient && !context_.is_kept(entry_.record) && !consumers_.any() &&
@@ -247,7 +271,6 @@ void Transfer::tick() {
   if (choice_.follow_requests()) restart();
   remove_if_disposable();
   paths_.return_to_path();
-  close_idle_files();
 
   if (list_timer_.has_expired(is_list_idle(), entry_.listed_entries(), net::Loop::now()))
     unload_list();
@@ -276,22 +299,13 @@ bool Transfer::needs_timers() const {
   if (!stage_.is(entry_.is_complete() ? Step::kServing : Step::kIdle)) return true;
   if (consumers_.any(&Consumer::needs_list) || !entry_.borrowed.empty()) return true;
   if (record.is_transient || entry_.is_unreadable || is_suspect_) return true;
+  if (record.expires() && !context_.is_kept(record)) return true;
   if (entry_.manifest && entry_.listed_entries() >= kMinUnloadedEntries) return true;
 
   // Files outside the store change without notice.
   if (!record.in_store() || !record.spare_paths.empty() || entry_.is_linked) return true;
   return std::ranges::any_of(record.pins,
                              [](const auto& pin) { return pin.first.starts_with(kFolderOwner); });
-}
-
-// An open file would keep its disk from being unmounted. Closing it may wait for that disk.
-void Transfer::close_idle_files() {
-  const auto files = seeded_files_.lock();
-  if (!files || !context_.is_daemon) return;
-
-  if (auto close = files->take_idle_descriptors())
-    context_.loop.work(std::filesystem::path(files->mount()), net::Loop::Job::kShort,
-                       std::move(close), [] {});
 }
 
 void Transfer::stop() {
@@ -364,7 +378,7 @@ void Transfer::on_looked(Found found) {
   const Recovery next = recovery_for(now);
   if (next == Recovery::kRest) return unhost();
   if (next == Recovery::kWait) return fail_unreadable(found.problem);
-  if (next == Recovery::kLeaveTarget) return only_copies_.leave(found.problem.message);
+  if (next == Recovery::kLeaveTarget) return only_copies_.lose(found.problem.message);
   if (next == Recovery::kCheck) return check();
   if (next == Recovery::kSetAside) context_.cache->set_aside_damaged(edit_);
   if (next == Recovery::kSetAside || next == Recovery::kDownload) return download(false);
@@ -384,10 +398,10 @@ void Transfer::check() {
     must_check_ = true;
     return load_list();
   }
-  // Most changes are the next update, which must not cost a pass over the target.
-  const auto verifies = [](const Consumer& each) { return each.must_verify; };
-  if (entry_.record.has_updated_target() && !consumers_.any(verifies))
+  // The store has the chunks that an update has brought, and falls back to them.
+  if (entry_.record.has_updated_target() && !consumers_.any(&Consumer::must_verify))
     return only_copies_.leave("its files have changed, or cannot be read");
+  if (entry_.record.target() != nullptr) return check_target();
 
   for (const auto& consumer : consumers_.all()) consumer->must_verify = false;
   stop_check_ = std::stop_source();
@@ -416,6 +430,62 @@ void Transfer::check() {
       net::guarded(stage_.begin(Step::kChecking), std::bind_front(&Transfer::on_checked, this)));
 }
 
+void Transfer::check_target() {
+  using enum TargetCheck::Hashes;
+  // What is known to be damaged is hashed again only for a request. Each read is verified anyway.
+  const bool is_known = entry_.has_damaged_target() && !consumers_.any(awaits_result);
+  const bool verifies = consumers_.any(&Consumer::must_verify);
+  TargetCheck check{entry_.manifest,
+                    data_path(),
+                    {},
+                    verifies   ? kAll
+                    : is_known ? kNothing
+                               : kChanged};
+  for (const auto& consumer : consumers_.all()) consumer->must_verify = false;
+  stop_check_ = std::stop_source();
+  check.job.stop = stop_check_.get_token();
+
+  const auto job = [check, catalog = context_.cache->catalog(), id = entry_.record.content,
+                    has_failed_read = is_suspect_]() mutable -> Result<TargetState> {
+    P2P_TRY(check_readable(*check.manifest, check.path));
+    check.sealed = catalog->load_hashes(id).value_or({}).files;
+    P2P_ASSIGN(TargetState state, engine::check_target(check));
+    if (!has_failed_read || !state.example.empty() || check.hashes == kAll) return state;
+    check.hashes = kAll;  // no edit explains that failure
+    return engine::check_target(check);
+  };
+  run_job(context_.loop, check.path, net::Loop::Job::kLong, job,
+          net::guarded(stage_.begin(Step::kChecking),
+                       std::bind_front(&Transfer::on_target_checked, this, check.hashes)));
+}
+
+void Transfer::on_target_checked(TargetCheck::Hashes hashes, Result<TargetState> state) {
+  if (!state) return on_checked(state.error());
+  if (!state->suspects.empty()) context_.on_suspects(state->suspects);
+  const bool is_partial_look = hashes == TargetCheck::Hashes::kNothing;
+  if (is_partial_look && consumers_.any(awaits_result)) return check_target();
+  if (state->example.empty() && !is_partial_look) return seal(std::move(state->stamps));
+  if (context_.is_stopping()) return fail({}, context_.stopping_error());
+
+  const Error why =
+      corrupt_error(state->example.empty() ? entry_.problem.text
+                                           : state->example.string() + " was changed or removed");
+  Bitfield rest = serves_data(swarm_) ? swarm_->session().core().swarm().have()
+                                      : Bitfield(state->lost.size(), true);
+  (rest -= state->lost) -= zero_chunks(*entry_.manifest);
+  if (rest.none()) return only_copies_.lose(why.message);
+  if (!serves_data(swarm_) || !only_copies_.keep_rest(why)) return only_copies_.leave(why.message);
+
+  if (!entry_.has_damaged_target())
+    net::log_info("serving only a part of ", entry_.title(), ": ", why.message);
+  is_suspect_ = false;
+  stage_.begin(Step::kServing);
+  edit_.set_problem({Problem::Kind::kDamaged, why.message});
+  swarm_->session().tell(&peer::Session::drop_chunks, state->lost);
+  swarm_->refresh(context_.network.node().owner_service());
+  tell_siblings(context_, entry_.record);
+}
+
 void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (outcome) return seal(*std::move(outcome));
   const Error& why = outcome.error();
@@ -423,7 +493,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (next == Recovery::kStop) return fail({}, context_.stopping_error());
   if (next == Recovery::kServeOn) return fail_and_serve_on(entry_.problem, why);
   must_check_ |= next == Recovery::kLeaveTarget;
-  if (next == Recovery::kLeaveTarget) return only_copies_.leave(why.message);
+  if (next == Recovery::kLeaveTarget) return only_copies_.lose(why.message);
   if (why.cause != Cause::kOutOfResources)
     net::log_warn(entry_.title(),
                   proves_loss(why) ? " has changed on disk: " : " cannot be read: ", why.message);
@@ -485,10 +555,10 @@ void Transfer::on_suspected() {
   check_files();
 }
 
-void Transfer::on_target_failed(const Error& why) {
-  if (entry_.record.target() != nullptr && proves_loss(why) &&
-      (stage_.is(Step::kServing) || stage_.is(Step::kChecking)))
-    on_checked(why);
+void Transfer::on_target_failed(const Error& why, bool is_gone) {
+  if (entry_.record.target() == nullptr || !proves_loss(why)) return;
+  if (!is_gone && !entry_.record.has_updated_target()) return check_files();
+  if (stage_.is(Step::kServing) || stage_.is(Step::kChecking)) on_checked(why);
 }
 
 void Transfer::check_stamps() {
@@ -508,7 +578,9 @@ void Transfer::check_stamps() {
 }
 
 void Transfer::check_files() {
-  if (!stage_.is(Step::kServing) || entry_.problem.kind != Problem::Kind::kNone) return;
+  if (!stage_.is(Step::kServing)) return;
+  if (entry_.has_damaged_target()) return check();
+  if (entry_.problem.kind != Problem::Kind::kNone) return;
   storage_->check_stamps(entry_, net::guarded(stage_.turn(), [this](bool unchanged) {
                            if (!unchanged) check();
                          }));
@@ -524,7 +596,8 @@ std::function<void(const Error&)> Transfer::watch_damage() {
       if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));
       return;
     }
-    net::log_warn("a read of ", entry_.title(), " from the store failed verification");
+    if (entry_.record.in_store())
+      net::log_warn("a read of ", entry_.title(), " from the store failed verification");
     is_suspect_ = true;
     handle_damage();
   });
@@ -588,12 +661,14 @@ void Transfer::download(bool is_new) {
   blob_ = *std::move(blob);
   download_ = std::make_unique<Download>(
       context_, *storage_, edit_, consumers_, recipient, blob_.get(), resume,
-      context_.cache ? watch_damage() : nullptr, [this](const Download::Outcome& outcome) {
+      context_.cache ? watch_damage() : nullptr,
+      [this](const Download::Outcome& outcome) {
         if (blob_) context_.counters.origin_bytes += blob_->origin_bytes();
         if (outcome.kind == Ending::kComplete || outcome.kind == Ending::kPart)
           return on_downloaded(outcome.kind == Ending::kPart);
         on_download_failed(outcome);
-      });
+      },
+      [this] { return only_copies_.offering_recipient(); });
   swarm_ = &download_->swarm();
   swarm_->session().set_limits(consumers_.limits());
 }
@@ -650,6 +725,7 @@ void Transfer::on_downloaded(bool is_part) {
   if (blob_ && context_.cache) blob_attempts_.on_complete(*blob_, edit_, *context_.cache);
   inherited_verification_ = download_->inherited_verification();
   edit_.on_downloaded(download_->recipient() ? done.path : "");
+  if (download_->recipient()) edit_.set_placed_by(download_->recipient()->request.user);
   seal();
 }
 
@@ -722,7 +798,8 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
 // ---- complete data ----
 
 void Transfer::serve_updated(const std::string& path, const Link& link,
-                             std::shared_ptr<const Manifest> manifest, OnDone done) {
+                             std::shared_ptr<const Manifest> manifest, const Requester& user,
+                             OnDone done) {
   if (!accepts_updated_target()) return edit_.save(std::move(done));
 
   // A repeated update must not disconnect the peers.
@@ -732,10 +809,13 @@ void Transfer::serve_updated(const std::string& path, const Link& link,
   if (!is_served) {
     unhost();
     choice_.adopt({link});
-    edit_.use_target({path, std::nullopt, true});
+    // A later fetch must not put a large content into the store.
+    edit_.use_target({path, std::nullopt, !is_large(*manifest) || entry_.partial_bytes > 0});
   }
+  edit_.set_placed_by(user);
   must_check_ = false;
   edit_.set_manifest(std::move(manifest), true);
+  edit_.add_user(user);
   edit_.set_transient(false);
   edit_.touch(context_.store_time());
   if (!is_served) net::log_info("serving ", entry_.title(), " from ", path);
@@ -770,7 +850,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
         recipient->warn("the agent cannot serve this copy to other hosts: " + why.message);
         recipient->complete(entry_.record.target()->path);
       }
-      return only_copies_.leave(why.message);
+      return only_copies_.lose(why.message);
     }
     repairs_ += next == Recovery::kCheck && why.code == ErrorCode::kIo;
     if (next == Recovery::kCheck) return check();
@@ -804,6 +884,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
 // Consumers from number `until` on arrived after the files were last examined.
 void Transfer::complete_consumers(std::uint64_t until) {
   if (consumers_.any(awaits_result)) edit_.touch(context_.store_time());
+  add_users();
   edit_.save(net::guarded(stage_.turn(), [this, until](const Status& saved) {
     const auto is_due = [until](const Consumer& each) {
       return each.is_waiting() && each.number < until;
@@ -848,7 +929,6 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
       files, nullptr, watch_damage()};
   seeded_chunks_ =
       is_cached ? nullptr : std::make_shared<SeededChunks>(files, config, context_.on_suspects);
-  seeded_files_ = is_cached ? nullptr : files;
   const auto verified =
       is_cached ? std::make_shared<VerifiedChunks>(std::move(config)) : seeded_chunks_->verified();
   consumers_.resume(
@@ -876,7 +956,10 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
 
 bool Transfer::is_list_idle() const {
   if (!context_.is_daemon || !context_.cache || context_.is_stopping()) return false;
-  if (!entry_.manifest || entry_.manifest->entries.size() < kMinUnloadedEntries) return false;
+  // The download of a part holds descriptors, however short its list is.
+  const bool is_worth_it =
+      entry_.listed_entries() >= kMinUnloadedEntries || stage_.is(Step::kServingPart);
+  if (!entry_.manifest || !is_worth_it) return false;
   if (consumers_.any(&Consumer::needs_list) || is_suspect_) return false;
   if (swarm_ != nullptr && swarm_->session().has_connections()) return false;
 

@@ -27,6 +27,7 @@
 #include "engine/recovery.h"
 #include "engine/seed/seeded_chunks.h"
 #include "engine/swarm_choice.h"
+#include "engine/target_check.h"
 #include "engine/url/download/blob_attempts.h"
 #include "net/inbox.h"
 #include "net/lifetime.h"
@@ -103,7 +104,9 @@ class Transfer final : private Steps {
   // Serves the content from a target that a command has updated and verified, without reading it.
   // Does nothing unless OnlyCopies accepts it. `done` runs once the outcome is saved.
   void serve_updated(const std::string& path, const Link& link,
-                     std::shared_ptr<const Manifest> manifest, OnDone done);
+                     std::shared_ptr<const Manifest> manifest, const Requester& user, OnDone done);
+  // See engine/cache/superseded.h. Another version is now at `path`, if that is given.
+  void supersede(const std::string& path = {});
   bool accepts_updated_target() const { return only_copies_.accepts_updated_target(); }
   // Its download only opens the stored chunks, and fetches none.
   bool only_reopens_part() const { return only_reopens_part_; }
@@ -116,8 +119,8 @@ class Transfer final : private Steps {
   void verify();
   // The saved stamps no longer vouch for one of its files; see storage/records/suspects.h.
   void on_suspected();
-  // Stops serving a target if the error proves that it is gone or has changed.
-  void on_target_failed(const Error& why);
+  // Examines a target if the error proves that some of it is gone or has changed.
+  void on_target_failed(const Error& why, bool is_gone);
   void tick();
   // Saves a changed record. Returns whether the transfer may rest: it needs no timer, and nothing
   // has woken it since the last call.
@@ -130,14 +133,16 @@ class Transfer final : private Steps {
  private:
   void update();
   void remove_if_disposable() override;
+  void add_users();
   bool needs_timers() const;
-  void close_idle_files();
 
   Situation situation(Situation::Event event, const Error& why) const;
   void look() override;
   void on_looked(Found found);
   void check();
   void on_checked(Result<std::vector<FileStamp>> outcome);
+  void check_target();
+  void on_target_checked(TargetCheck::Hashes hashes, Result<TargetState> state);
   void set_aside();
   void check_stamps();
   std::function<void(const Error&)> watch_damage();
@@ -187,7 +192,6 @@ class Transfer final : private Steps {
   bool only_reopens_part_ = false;               // no request has come since serve_part()
   std::optional<net::Inbox> damage_watch_;       // of the chunks that are offered now
   std::shared_ptr<SeededChunks> seeded_chunks_;  // null unless a seeded path is offered
-  std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
   unsigned repairs_ = 0;                         // of the running download
   std::uint64_t older_bytes_ = 0;
   std::vector<std::filesystem::path> older_paths_;

@@ -51,6 +51,7 @@ ContentReport report_of(const Context& context, const Transfer& transfer) {
   report.is_repairing = entry.is_repairing;
   report.is_problem_over = !entry.is_complete() && !context.is_kept(entry.record) &&
                            !entry.is_unknown && !entry.is_unreadable;
+  report.is_problem_over |= entry.has_damaged_target();  // the files are their user's to change
   report.counted_bytes = entry.counted_bytes();
   report.partial_bytes = entry.partial_bytes;
   if (context.cache)
@@ -61,7 +62,10 @@ ContentReport report_of(const Context& context, const Transfer& transfer) {
     return each.request.is_replica;
   });
   if (transfer.swarm() != nullptr) report.peers = transfer.swarm()->session().core().neighbours();
-  if (entry.is_complete())
+  if (entry.has_damaged_target() && transfer.swarm() != nullptr)
+    report.bytes_verified = bytes_of_chunks(entry.manifest->layout(),
+                                            transfer.swarm()->session().core().swarm().have());
+  else if (entry.is_complete())
     report.bytes_verified = entry.record.bytes;
   else if (transfer.consumers().have().size() > 0)  // else partial_bytes is an estimate
     report.bytes_verified = std::min(entry.partial_bytes, entry.record.bytes);

@@ -53,12 +53,13 @@ std::function<void(const ImageProgress&)> image_progress_to(const agent::Tell& t
 // It has a Source of its own, since the mirror may not list the registry or may remember the tag.
 class HoldSession : public agent::Session {
  public:
-  HoldSession(const engine::LocalEngine& engine, agent::Blobs& blobs,
+  HoldSession(engine::LocalEngine& engine, agent::Blobs& blobs, const engine::Requester& user,
               const RegistryAddress& registry, FetchOrder order, const agent::Tell& tell)
       : waiting_(std::make_shared<Waiting>(engine.loop(), blobs)) {
     const MirrorParts parts{engine.config().origins, waiting_, false};
-    const auto on_done = [this, tell](Result<FetchedImage> image) {
+    const auto on_done = [this, &engine, user, tell](Result<FetchedImage> image) {
       if (!image) return tell(image.error());
+      engine.admit(image->contents, user);
       readers_ = std::move(image->readers);
       tell(agent::event_of("ready",
                            HeldImage{image->contents, image->resolved, image->other_platforms}));
@@ -112,7 +113,8 @@ agent::Started ImageService::hold(const agent::ImageRequest& request, const agen
   P2P_ASSIGN(const auto registry, registry_to_read(request, order.image, mirror_.lock()));
   order.login = login_tokens_of(request, registry, order.image, engine_);
   order.records_tag_last = !order.image.digest;
-  return std::make_unique<HoldSession>(engine_, blobs_, registry, std::move(order), tell);
+  return std::make_unique<HoldSession>(engine_, blobs_, request.user, registry, std::move(order),
+                                       tell);
 }
 
 agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request,
@@ -128,8 +130,9 @@ agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request
     const auto tag = tags.find(image_name_of(order.image.to_string()));
     if (tag != tags.end() && tag->second == order.image.digest) order.stored_name = tag->first;
   }
-  const auto on_done = [tell](const Result<FetchedImage>& fetched) {
+  const auto on_done = [this, user = request.user, tell](const Result<FetchedImage>& fetched) {
     if (!fetched) return tell(fetched.error());
+    engine_.admit(fetched->contents, user);
     tell(nlohmann::json(PulledImage{fetched->name, "sha256:" + fetched->digest.hex(),
                                     fetched->bytes, fetched->blobs, fetched->is_remembered}));
   };

@@ -31,7 +31,9 @@ Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> ta
                    const agent::StoredImagesRequest& request, const agent::Tell& tell) {
   std::vector<engine::EntryRecord> records;
   for (engine::ContentReport& each : engine.report())
-    if (each.record.is_blob() && each.record.in_store()) records.push_back(std::move(each.record));
+    if (each.record.is_blob() && each.record.in_store() &&
+        engine.is_visible(each.record.content, request.user))
+      records.push_back(std::move(each.record));
 
   std::erase_if(tags, [](const auto& tag) { return image_name_of(tag.first) != tag.first; });
   if (const auto wanted = parse_image_name(request.id); wanted && wanted->digest)

@@ -3,6 +3,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "engine/context.h"
+#include "engine/path_access.h"
 #include "engine/stored_list.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -116,7 +117,9 @@ OpenStore Cache::opener(const CacheEntry& entry, Resume resume) const {
 void Cache::seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> as_checked,
                  OnSealed done) {
   const auto job = [catalog = catalog_, record = entry.record, manifest = entry.manifest,
-                    as_checked = std::move(as_checked)] {
+                    user = entry.placed_by,
+                    as_checked = std::move(as_checked)]() -> Result<std::unique_ptr<FileSet>> {
+    if (record.target() != nullptr) P2P_TRY(check_may_read(user, *manifest, record.target()->path));
     return catalog->seal(record, manifest, as_checked);
   };
   run_job(loop_, data_of(entry.record), net::Loop::Job::kShort, job, std::move(done));

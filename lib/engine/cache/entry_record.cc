@@ -17,6 +17,8 @@ void json_fields(auto& f, SeededPath& r) {
   P2P_KEYS(kSparse, parts);
 }
 
+void json_fields(auto& f, DeltaBase& r) { P2P_KEYS(kRequired, series, release); }
+
 namespace {
 
 constexpr int kVersion = 1;
@@ -75,6 +77,12 @@ void record_fields(auto&& f, EntryRecord& r) {
   parts_field(f, "detached_parts", r.detached_parts);
   P2P_KEYS(kRequired, has_link_secret, trackers, seeders, members, name, bytes, added, last_used);
   P2P_KEYS(kSparse, hole_bytes, verified_at, used_at, runs_until, spare_paths);
+  P2P_KEYS(kSparse, users, places, base);
+  f("superseded", r.is_superseded, Presence::kSparse);
+  std::optional<bool> is_restricted;
+  if (r.exposure != Exposure::kUndecided) is_restricted = r.exposure == Exposure::kRestricted;
+  f("restricted", is_restricted, Presence::kSparse);
+  if (is_restricted) r.exposure = *is_restricted ? Exposure::kRestricted : Exposure::kOpen;
   pin_fields(f, r);
   const auto secret = Secret::parse(psk);
   if (version != kVersion || !secret) reject_record();
@@ -123,6 +131,8 @@ OwnerKind kind_of_owner(std::string_view owner) {
   if (owner == "replica for operator") return OwnerKind::kOperatorsReplica;
   return owner.starts_with(kSeedOwner) ? OwnerKind::kSeed : OwnerKind::kOther;
 }
+
+bool is_owned_by_release(std::string_view owner) { return owner.find(", release ") != owner.npos; }
 
 std::string_view state_name(EntryRecord::State state) {
   return kStates[static_cast<std::size_t>(state)];

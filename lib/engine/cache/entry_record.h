@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <variant>
@@ -17,6 +18,7 @@
 #include "content/link.h"
 #include "content/part.h"
 #include "crypto/keys.h"
+#include "engine/user.h"
 #include "net/transport/bandwidth.h"
 #include "storage/files/file_set.h"
 
@@ -69,6 +71,17 @@ inline constexpr std::string_view kFolderOwner = "follower of ";
 // By owner, with the release of a name that the content is, or 0.
 using Pins = std::map<std::string, std::uint64_t>;
 
+// Whether all users of the agent may see the content of a link. It is restricted until its manifest
+// or its seeded path has shown otherwise, and once it is open it stays so.
+enum class Exposure { kUndecided, kRestricted, kOpen };
+
+// Why a superseded version stays: the next one of its series may be encoded against it.
+struct DeltaBase {
+  std::string series;         // a target, or the owner of a publisher's pins; empty: it is no base
+  std::uint64_t release = 0;  // of that publisher
+  bool operator==(const DeltaBase&) const = default;
+};
+
 struct EntryRecord {
   // kWanted: to be fetched, also after a restart. kPartial: given up, or never finished; what was
   // verified is kept. kComplete: all of it is here and was verified.
@@ -103,7 +116,22 @@ struct EntryRecord {
   // Incomplete, and no selection was fetched into it: its chunks are left from an update, a failed
   // fetch or some reads. Versions up to 0.8.0 do not record this.
   bool is_leftover = false;
+  Exposure exposure = Exposure::kUndecided;
+  std::set<uid_t> users;  // who have brought a restricted content, or presented its link or login
+  // These three: see engine/cache/superseded.h.
+  std::vector<std::uint64_t> places;  // hashes of the targets that it was fetched to
+  bool is_superseded = false;
+  DeltaBase base;
 
+  // A blob is restricted unless its origin has served it without a login.
+  bool is_restricted() const {
+    return is_blob() ? blob()->kind != BlobKind::kOpen && !blob()->is_public
+                     : exposure != Exposure::kOpen;
+  }
+  bool admits(const Requester& user) const {
+    return !user || !is_restricted() || users.contains(user->id);
+  }
+  bool expires() const { return is_superseded && base.series.empty(); }
   bool is_pinned() const { return !pins.empty(); }
   bool is_complete() const { return state == State::kComplete; }
   bool is_seeded() const { return std::holds_alternative<SeededPath>(kind); }
@@ -145,6 +173,8 @@ inline constexpr const char* kImageOwner = "operator, for the image ";
 // An agent sends only an owner's text, so its kind follows from that.
 enum class OwnerKind { kOperatorsPin, kOperatorsReplica, kSeed, kOther };
 OwnerKind kind_of_owner(std::string_view owner);
+// For the owner of a replica.
+bool is_owned_by_release(std::string_view owner);
 
 std::string_view state_name(EntryRecord::State state);
 

@@ -61,10 +61,11 @@ bool end_loans(EntryEditor& edit) {
   return true;
 }
 
-// A seeded path reserves space while it is copied into the store.
+// A seeded path or a target reserves space while it is copied into the store.
 bool is_growing(const Transfer& transfer) {
   const CacheEntry& entry = transfer.entry();
-  return entry.record.is_seeded() ? entry.reserved_bytes > 0 : transfer.step() == Step::kFetching;
+  const bool is_outside = !entry.record.in_store() && entry.is_complete();
+  return is_outside ? entry.reserved_bytes > 0 : transfer.step() == Step::kFetching;
 }
 
 bool shares_with_request(const Contents& contents, const FileLedger& files, const ContentId& id) {
@@ -359,6 +360,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     Kept one{id, entry.counted_bytes(), view == View::kSizes ? 0 : cache_.disk_bytes(entry)};
     one.is_running = is_running(entry);
     one.idle_seconds = one.is_running ? 0 : cache_.clock().idle_seconds(entry.record.used_at, now);
+    one.is_superseded = entry.record.is_superseded;
     one.last_used = entry.record.last_used;
     one.touched = entry.touched;
     one.pinned = entry.record.is_pinned();
@@ -620,8 +622,23 @@ bool Evictor::may_exceed_limits() const {
   });
 }
 
+// Such entries do not rest.
+void Evictor::evict_expired() {
+  const std::set<ContentId> lent = borrowed();
+  std::vector<ContentId> expired;
+  for (const auto& [id, transfer] : contents_.awake()) {
+    const EntryRecord& record = transfer->entry().record;
+    if (!record.expires() || record.is_pinned() || record.is_seeded()) continue;
+    if (is_in_use(*transfer) || lent.contains(id)) continue;
+    if (cache_.clock().idle_seconds(record.used_at, net::Loop::now()) >= kRecentSeconds)
+      expired.push_back(id);
+  }
+  evict(expired, ", since a later version has replaced it");
+}
+
 void Evictor::enforce_limits() {
   batch_bytes_ = 0;
+  evict_expired();
   if (std::exchange(are_common_bytes_stale_, false)) measure_common_files();
   if (may_exceed_limits()) evict(to_remove(kept(View::kSizes), retention()), "");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
@@ -717,9 +734,11 @@ void Evictor::check_reserve() {
                 " minutes after their last use. Free some space, or lower --min-free");
 }
 
-void Evictor::evict_unused() {
+void Evictor::evict_unused(const Requester& user) {
   for (const Kept& each : kept(View::kSizes))
-    if (!each.pinned && !each.in_use && !each.is_running) evict({each.content}, "");
+    if (!each.pinned && !each.in_use && !each.is_running &&
+        contents_.is_visible(each.content, user))
+      evict({each.content}, "");
 }
 
 void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason) {

@@ -81,7 +81,7 @@ class Evictor {
   void on_added();
   void tick();
   void enforce_limits();
-  void evict_unused();
+  void evict_unused(const Requester& user);
 
   // Guesses older versions of the entry. They stay in the cache while space permits.
   // It takes the latest unfinished version, and complete ones only `with_complete`.
@@ -99,6 +99,7 @@ class Evictor {
   bool fits_in_batch(std::uint64_t bytes) const;
   StoreSpace count_space() const;
   bool may_exceed_limits() const;
+  void evict_expired();
   void measure_common_files();
   void find_links(bool is_short, std::function<void()> then);
   // Whether this much more fits on the disk, with the reserve intact.

@@ -13,6 +13,7 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
     if (!one.pinned && !one.in_use) candidates.push_back(one);
   std::sort(candidates.begin(), candidates.end(), [](const Kept& a, const Kept& b) {
     if (a.is_running != b.is_running) return b.is_running;
+    if (a.is_superseded != b.is_superseded) return a.is_superseded;
     if (a.idle_seconds != b.idle_seconds) return a.idle_seconds > b.idle_seconds;
     if (a.touched != b.touched) return a.touched < b.touched;
     return a.last_used != b.last_used ? a.last_used < b.last_used : a.content < b.content;

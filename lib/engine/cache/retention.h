@@ -1,5 +1,6 @@
 // The eviction policy of a store, without clock or disk. Entries that are pinned or in use stay. Of
-// the others, the least recently used are evicted first, and those of running images last.
+// the others, superseded versions are evicted first, then the least recently used, and those of
+// running images last.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +30,7 @@ struct Kept {
   std::uint64_t whole_bytes = 0;     // with the files that it shares
   std::uint64_t overhead_bytes = 0;  // of its folders, records and blocks, which `bytes` leaves out
   bool is_running = false;           // a part of an image that a pod runs
+  bool is_superseded = false;        // see engine/cache/superseded.h
 };
 
 // The bytes of the files that exactly these entries have.

@@ -44,11 +44,10 @@ class Checkpointer::Writer : public ChunkWriter {
   Targets targets_;
 };
 
-Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenStore open_store,
-                           OnDamage on_damage, OnDone on_end)
+Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OnDamage on_damage,
+                           OnDone on_end)
     : context_(context),
       where_(std::move(where)),
-      open_store_(std::move(open_store)),
       on_damage_(std::move(on_damage)),
       on_end_(std::move(on_end)) {}
 
@@ -90,7 +89,7 @@ void Checkpointer::share(EntryEditor& edit, SharingJob job, std::function<void()
       });
 }
 
-void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
+void Checkpointer::open(const CacheEntry& entry, OpenStore open_store, StoreOptions options,
                         std::function<void()> on_open) {
   // A weak pointer to the store would expire before its destructor has released the lock.
   struct Owner {
@@ -107,7 +106,8 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
   state_ = State::kOpening;
   run(
       net::Loop::Job::kOpen,
-      [opened, options, wait = std::move(wait), open = open_store_, manifest = entry.manifest] {
+      [opened, options, wait = std::move(wait), open = std::move(open_store),
+       manifest = entry.manifest] {
         wait();
         if (!options.resume_job.stop.stop_requested()) opened->store = open(manifest, options);
       },

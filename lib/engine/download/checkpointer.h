@@ -35,8 +35,7 @@ class Checkpointer {
 
   // `where` is a path on the store's disk. With `on_damage`, all reads are verified; see
   // VerifiedChunks. `on_end` gets the first failure, or the success of the commit.
-  Checkpointer(Context& context, std::filesystem::path where, OpenStore open_store,
-               OnDamage on_damage, OnDone on_end);
+  Checkpointer(Context& context, std::filesystem::path where, OnDamage on_damage, OnDone on_end);
 
   State state() const { return state_; }
   bool is_closed() const { return state_ >= State::kClosing; }
@@ -46,7 +45,8 @@ class Checkpointer {
   // Null if nothing is shared.
   const std::shared_ptr<const SharedFiles>& shared() const { return shared_; }
 
-  void open(const CacheEntry& entry, StoreOptions options, std::function<void()> on_open);
+  void open(const CacheEntry& entry, OpenStore open_store, StoreOptions options,
+            std::function<void()> on_open);
   // Null until it is open.
   const std::shared_ptr<DownloadStore>& store() const { return store_; }
   const std::filesystem::path& path() const { return where_; }
@@ -85,7 +85,6 @@ class Checkpointer {
 
   Context& context_;
   std::filesystem::path where_;
-  const OpenStore open_store_;
   const OnDamage on_damage_;
   const OnDone on_end_;
   std::function<void()> on_closed_;

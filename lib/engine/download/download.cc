@@ -48,15 +48,17 @@ peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need)
 
 Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
                    Consumers& consumers, std::shared_ptr<Consumer> recipient, BlobFetch* blob,
-                   Resume resume, Checkpointer::OnDamage on_damage, OnEnd on_end)
+                   Resume resume, Checkpointer::OnDamage on_damage, OnEnd on_end,
+                   FindRecipient find_recipient)
     : context_(context),
       edit_(edit),
       consumers_(consumers),
       on_end_(std::move(on_end)),
+      find_recipient_(std::move(find_recipient)),
       destination_(choose_destination({context, edit, consumers, *this},
                                       storage.opener(entry_, resume), std::move(recipient))),
       disk_(
-          context, storage.data_of(entry_.record), destination_->opener, std::move(on_damage),
+          context, storage.data_of(entry_.record), std::move(on_damage),
           [this](const Status& done) { end(done ? done : done.error().on(destination_->side())); }),
       supply_(blob != nullptr ? blob_supply({context, edit, consumers, *this}, *blob)
                               : link_supply({context, edit, consumers, *this})),
@@ -134,6 +136,10 @@ bool Download::take_manifest(Result<Manifest> decoded, Bytes encoded, bool must_
   phase_ = Phase::kOpening;
   meter_.on_manifest(*entry_.manifest);
   if (meter_.layout().total_bytes > peer::kMaxRampBytes) session().tell(&peer::Session::end_ramp);
+  if (auto found = find_recipient_ && !recipient() ? find_recipient_() : nullptr) {
+    edit_.begin_download(true);
+    destination_ = choose_destination({context_, edit_, consumers_, *this}, {}, std::move(found));
+  }
   destination_->on_manifest();
   if (must_save && context_.cache)
     context_.cache->change([id = entry_.record.content, encoded](const Catalog& catalog) {
@@ -148,7 +154,7 @@ void Download::open_store(StoreOptions options, std::function<void()> on_open) {
   open_ = [this, options = std::move(options), on_open = std::move(on_open)]() mutable {
     options.checks_space = has_unfinished_;
     destination_->prepare(options);
-    disk_.open(entry_, std::move(options), [this, on_open] {
+    disk_.open(entry_, destination_->opener, std::move(options), [this, on_open] {
       on_store_open();
       on_open();
     });

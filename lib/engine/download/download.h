@@ -31,12 +31,14 @@ class Download {
   };
   // Posted, once no job of the download runs any more. It may destroy the download.
   using OnEnd = std::function<void(const Outcome&)>;
+  // Called once the manifest is known, if there is no recipient yet. Returns one, or null.
+  using FindRecipient = std::function<std::shared_ptr<Consumer>()>;
 
   // `blob` is null for the content of a link, and must outlive this. `on_damage` may be null; see
   // Checkpointer. `recipient` is null, or the consumer whose target takes the place of the storage.
   Download(Context& context, const Storage& storage, EntryEditor& edit, Consumers& consumers,
            std::shared_ptr<Consumer> recipient, BlobFetch* blob, Resume resume,
-           Checkpointer::OnDamage on_damage, OnEnd on_end);
+           Checkpointer::OnDamage on_damage, OnEnd on_end, FindRecipient find_recipient = nullptr);
   // Drops the swarm. A running commit still puts the content in place.
   ~Download();
 
@@ -103,7 +105,8 @@ class Download {
   const CacheEntry& entry_ = edit_.entry();
   Consumers& consumers_;
   const OnEnd on_end_;
-  const std::unique_ptr<Destination> destination_;
+  const FindRecipient find_recipient_;
+  std::unique_ptr<Destination> destination_;
   Checkpointer disk_;
   const std::unique_ptr<Supply> supply_;
   StallDetector stalls_;

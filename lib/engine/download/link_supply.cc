@@ -169,6 +169,10 @@ class LinkSupply final : public Supply {
       if (const UpdatePlan* const plan = store.update(); plan != nullptr && !older_)
         add_older(plan->older_version(Bitfield(settled.size(), true) -= settled));
       if (context.cache) add_older(context.evictor->older_versions_of(entry));
+      // The store salvages a former target when it is opened.
+      if (const auto& former = entry.former_target;
+          former && download.recipient() && former->path != store.target())
+        add_older(older_at({former->path}));
       add_older(store.earlier_version());
       if (older_)
         return older_->run(entry.manifest, download.session(), disk_.store(), settled, done);

@@ -95,6 +95,7 @@ class LocalEngine::LocalSeed : public SeedHandle {
       return report(why);
     Request lookup{
         .source = *request_.link, .demand = Demand::kManifest, .timeout = kLinkManifestTimeout};
+    lookup.user = request_.user;
     Events events;
     events.on_failed = [this, why](const Error&) { report(why); };
     events.on_open = [this] {

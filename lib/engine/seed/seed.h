@@ -11,6 +11,7 @@
 #include "content/excludes.h"
 #include "content/link.h"
 #include "content/manifest.h"
+#include "engine/user.h"
 #include "node/swarm/swarm_session.h"
 
 namespace p2p {
@@ -40,6 +41,8 @@ struct SeedRequest {
   bool keeps_id = false;
   // Chunks are encoded against these older versions for peers that have one. Absolute for an agent.
   std::vector<std::filesystem::path> older = {};
+
+  Requester user = {};  // set by the agent
 
   // Only a LocalEngine takes these. With any of them the paths are not walked.
   std::filesystem::path manifest = {};  // see LocalCopy

@@ -62,6 +62,8 @@ EntryRecord record_for(const SeedRequest& request, const Manifest& manifest,
   record.pins = before.record.pins;
   record.pin_volumes = before.record.pin_volumes;
   record.added = before.record.added;
+  record.exposure = before.record.exposure;
+  record.users = before.record.users;
   const bool was_seeded = before.record.is_seeded() && !before.record.is_transient &&
                           before.problem.kind == Problem::Kind::kNone;
   record.is_transient = request.is_transient && !was_seeded;

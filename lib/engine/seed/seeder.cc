@@ -10,6 +10,7 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/path_access.h"
 #include "engine/storage.h"
 #include "engine/stored_list.h"
 #include "net/jobs.h"
@@ -28,6 +29,7 @@ struct Scanned {
   std::set<ContentId> coexisting = {};
   // The options that give its id, if those of the request do not.
   std::optional<TreeOptions> tree = std::nullopt;
+  bool has_closed_folder = false;  // above a path
 };
 
 namespace {
@@ -43,18 +45,35 @@ std::string user_path_of(const EntryRecord& record) {
   return record.target() != nullptr ? record.target()->path : record.source();
 }
 
-// Reads no data.
-Status check_path(const CacheEntry& entry, const StoredList& list) {
+// An agent reads nothing for a user who could not read it alone.
+Status check_access(const SeedRequest& request, const Scan& scan) {
+  if (!request.user) return {};
+  const std::filesystem::path& root = scan.root.empty() ? request.paths.front() : scan.root;
+  P2P_TRY(check_may_read(request.user, *scan.manifest, root, scan.parts, &scan.record.files));
+  for (const std::filesystem::path& older : request.older)
+    if (const auto listed = list_path(older))
+      P2P_TRY(check_may_read(request.user, *listed->manifest, older));
+  return {};
+}
+
+Status check_files_of(const CacheEntry& entry, const StoredList& list) {
   const EntryRecord& record = entry.record;
   const std::string path = user_path_of(record);
-  P2P_ASSIGN(const bool exists, path_exists(path));
-  if (!exists) return io_error(Cause::kNotFound, path + " no longer exists");
   const bool is_sampled = entry.unloaded && entry.unloaded->entries > kMaxCheckedFiles;
   auto manifest = is_sampled ? entry.unloaded->sample : list.manifest().value_or(nullptr);
   if (!manifest) return {};
   P2P_ASSIGN(const auto files,
              FileSet::open(std::move(manifest), path, read_mode(record.tree()), record.parts()));
   return files->check_lengths(kMaxCheckedFiles);
+}
+
+// Reads no data. The flag says that the path itself is gone.
+std::pair<Status, bool> check_path(const CacheEntry& entry, const StoredList& list) {
+  const std::string path = user_path_of(entry.record);
+  const Result<bool> exists = path_exists(path);
+  if (!exists) return {exists.error(), false};
+  if (!*exists) return {io_error(Cause::kNotFound, path + " no longer exists"), true};
+  return {check_files_of(entry, list), false};
 }
 
 Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& path,
@@ -117,11 +136,11 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
                  const std::vector<FileSource>& sources, const std::stop_token& stop) {
   StoreOptions options{.overwrite = true};
   options.resume_job.stop = stop;
-  options.salvage = record.source();
+  options.salvage = user_path_of(record);
   options.salvage_mode = read_mode(record.tree());
   options.salvage_parts = record.parts();
   const EntryRecord seeded = record;
-  record.kind = StoredContent();
+  record.move_to_store();
   options.keeps_links = true;
   options.shared =
       share_files({record.content, catalog.data_of(record), manifest, nullptr, sources}, stop);
@@ -129,12 +148,17 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
              Store::open(manifest, record.content, catalog.data_of(record), options));
   if (!store->resumed().all()) {
     P2P_TRY(store->discard());
-    return corrupt_error(options.salvage.string() + " has changed since it was seeded");
+    return corrupt_error(options.salvage.string() + " has changed since it was " +
+                         (seeded.is_seeded() ? "seeded" : "fetched"));
   }
   P2P_TRY(store->commit());
-  keep_hashes_of_path(catalog, seeded);
+  if (seeded.is_seeded()) keep_hashes_of_path(catalog, seeded);
   P2P_TRY(catalog.seal(record, manifest));
   return {};
+}
+
+bool is_served_from_path(const Transfer* transfer) {
+  return transfer != nullptr && !user_path_of(transfer->entry().record).empty();
 }
 
 Error removed_during_copy() {
@@ -282,10 +306,16 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
         if (catalog)
           if (auto known = known_hashes(*catalog, request.paths.front(), earlier))
             options.known = std::make_shared<HashRecord>(*std::move(known));
+        // Also before the scan, whose errors name files.
+        for (const auto* const paths : {&request.paths, &request.older})
+          for (const std::filesystem::path& path : *paths)
+            P2P_TRY(check_may_read(request.user, path));
         std::set<ContentId> changed;
         P2P_ASSIGN(Scanned scanned, scan_request(request, options, earlier, changed));
+        P2P_TRY(check_access(request, scanned.scan));
         on_suspects(scanned.scan.suspects);
         if (!catalog) return scanned;
+        scanned.has_closed_folder = lies_in_closed_folder(request.paths);
         P2P_ASSIGN(scanned.is_cached, check_stored_copy(*catalog, scanned, options.job));
         for (const CacheEntry& each : earlier)
           if (!has_same_options(each, request, *scanned.scan.manifest) &&
@@ -340,6 +370,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
                        context_.network));
   if (plan.action == SeedPlan::Action::kNothing) {
     if (!request.older.empty()) known->set_older_paths(request.older);
+    known->edit().add_user(request.user);
     done(context_.network.link_of(known->entry().record));
     return {};
   }
@@ -373,13 +404,20 @@ void Seeder::carry_out(const SeedPlan& plan, const SeedRequest& request, Scanned
           done(saved ? Result<Link>(link) : saved.error());
         });
   };
+  const auto admit = [&] {
+    transfer.edit().expose(scanned.has_closed_folder || has_private_paths(*scanned.scan.manifest));
+    transfer.edit().add_user(request.user);
+  };
   if (keeps_copy) {
+    admit();
+    transfer.edit().set_superseded(false);
     transfer.edit().on_request(!is_transient);
     transfer.edit().set_transient(false);
     return transfer.edit().save(link_when_saved());
   }
   const CacheEntry before = entry;
   transfer.edit().seed(plan.record, scanned.scan.manifest);
+  admit();
   transfer.edit().touch(context_.store_time());
   if (context_.cache)
     context_.cache->change(
@@ -413,12 +451,12 @@ void Seeder::copy_to_cache(const ContentId& id, OnDone done) {
 Status Seeder::begin_copy(const ContentId& id) {
   if (context_.is_stopping()) return context_.stopping_error();
   Transfer* const transfer = contents_.get(id);
-  if (transfer == nullptr || !transfer->entry().record.is_seeded()) return removed_during_copy();
+  if (!is_served_from_path(transfer)) return removed_during_copy();
   const CacheEntry& entry = transfer->entry();
   if (entry.manifest_or_sample() == nullptr) return io_error(entry.title() + " cannot be read yet");
   P2P_TRY(context_.evictor->reserve(transfer->edit(), entry.record.bytes));
   run_job(
-      context_.loop, entry.record.source(), net::Loop::Job::kLong,
+      context_.loop, user_path_of(entry.record), net::Loop::Job::kLong,
       [catalog = context_.cache->catalog(), entry, sources = contents_.sources_for(entry.record),
        list = StoredList(context_.cache.get(), entry),
        stop = context_.stop.get_token()]() -> Status {
@@ -432,13 +470,13 @@ Status Seeder::begin_copy(const ContentId& id) {
 void Seeder::on_copied(const CacheEntry& source, Status outcome) {
   const ContentId id = source.record.content;
   Transfer* const transfer = contents_.get(id);
-  const bool is_seeded = transfer != nullptr && transfer->entry().record.is_seeded();
+  const bool is_outside = is_served_from_path(transfer);
   // An entry that was removed and seeded again has no reservation.
-  if (!is_seeded || transfer->entry().reserved_bytes != source.reserved_bytes)
+  if (!is_outside || transfer->entry().reserved_bytes != source.reserved_bytes)
     outcome = removed_during_copy();
   else if (context_.is_stopping())
     outcome = context_.stopping_error();
-  if (is_seeded) transfer->edit().set_reserved(0);
+  if (is_outside) transfer->edit().set_reserved(0);
   const OnDone end = lifetime_.guard(
       [this, id, outcome](const Status& saved) { end_copy(id, outcome ? saved : outcome); });
   if (outcome) {
@@ -449,7 +487,7 @@ void Seeder::on_copied(const CacheEntry& source, Status outcome) {
     return transfer->on_moved();
   }
   if (transfer == nullptr) return context_.cache->remove(source, end);
-  if (is_seeded) context_.cache->remove_data(source);  // otherwise a new download owns the data
+  if (is_outside) context_.cache->remove_data(source);  // otherwise a new download owns the data
   context_.cache->change(nullptr, end);
 }
 
@@ -482,8 +520,8 @@ void Seeder::check_paths(std::function<void()> done) {
       check_damaged(id, entry);
     run_job(context_.loop, user_path_of(entry.record), net::Loop::Job::kShort,
             std::bind_front(check_path, entry, StoredList(context_.cache.get(), entry)),
-            lifetime_.guard([this, id = id](const Status& seen) {
-              on_path_checked(id, seen);
+            lifetime_.guard([this, id = id](const std::pair<Status, bool>& seen) {
+              on_path_checked(id, seen.first, seen.second);
               // The check ends after the removal of a lost target's entry, which is posted too.
               context_.loop.post(lifetime_.guard([this, id] {
                 checks_.erase(id);
@@ -527,10 +565,10 @@ void Seeder::tick() {
   for (const auto& done : std::exchange(waiting_for_checks_, {})) done();
 }
 
-void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
+void Seeder::on_path_checked(const ContentId& id, const Status& seen, bool is_gone) {
   using Kind = Problem::Kind;
   Transfer* const transfer = contents_.get(id);
-  if (transfer != nullptr && !seen) transfer->on_target_failed(seen.error());
+  if (transfer != nullptr && !seen) transfer->on_target_failed(seen.error(), is_gone);
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return;
   const Problem& problem = transfer->entry().problem;
   if (!seen) {

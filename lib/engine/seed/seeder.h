@@ -24,8 +24,8 @@ class Seeder {
   // Calls the `on_hashing`, `on_refused` and `on_warning` of `events`, on any thread. For a
   // transient request `done` must attach a consumer, with which the seeding ends.
   void seed(const SeedRequest& request, OnLink done, const SeedEvents& events = {});
-  // Copies a seeded path into the cache, and serves that copy from then on. After a failure the
-  // path is served as before, and the cache has none of its data.
+  // Copies a seeded path or a target into the cache, and serves that copy from then on. After a
+  // failure the path is served as before, and the cache has none of its data.
   void copy_to_cache(const ContentId& id, OnDone done);
   // Updates the problems of all seeded paths. With `done`, which does not wait for a hung disk, it
   // also ends the entries whose `--copy none` targets are gone.
@@ -41,7 +41,7 @@ class Seeder {
   Status begin_copy(const ContentId& id);
   void on_copied(const CacheEntry& source, Status outcome);
   void end_copy(const ContentId& id, const Status& outcome);
-  void on_path_checked(const ContentId& id, const Status& seen);
+  void on_path_checked(const ContentId& id, const Status& seen, bool is_gone);
   void check_damaged(const ContentId& id, const CacheEntry& entry);
 
   Context& context_;

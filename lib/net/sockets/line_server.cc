@@ -287,6 +287,10 @@ std::string LineServer::address_of(LineClientId id) const {
   return endpoint_of(raw).address.to_string();
 }
 
+int LineServer::descriptor(LineClientId id) const {
+  return descriptor_of(state_->clients.at(id)->pipe);
+}
+
 Fd LineServer::take(LineClientId id) {
   const std::shared_ptr<Client> client = state_->clients.at(id);
   Fd taken(fcntl(descriptor_of(client->pipe), F_DUPFD_CLOEXEC, 0));

@@ -71,6 +71,8 @@ class LineServer {
   Fd take(LineClientId client);
   // Returns the IP address of a TCP client, and an empty string for any other client.
   std::string address_of(LineClientId client) const;
+  // For the options of the socket, which stays with the server.
+  int descriptor(LineClientId client) const;
   // Serves this connected socket too. Returns nothing if the server is full.
   std::optional<LineClientId> adopt(Fd socket);
 

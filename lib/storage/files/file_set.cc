@@ -143,7 +143,6 @@ struct FileSet::Impl {
   Layout layout;
   std::filesystem::path root;  // for errors
   Mode mode = Mode::kRead;
-  MountPoint mount;
   std::string name;  // of the single file within the folder
   Parts parts;
   std::vector<File> files;  // in the order of the content
@@ -492,7 +491,7 @@ std::unique_ptr<FileSet> FileSet::open_at(std::shared_ptr<const Manifest> manife
   impl->mode = mode;
   impl->layout = manifest->layout();
   impl->name = std::move(name);
-  impl->mount = mount_of_descriptor(folder.get());
+  impl->open.mount = mount_of_descriptor(folder.get());
   impl->held_folder = std::make_shared<const Fd>(std::move(folder));
   impl->files.reserve(manifest->entries.size());
   std::uint64_t start = 0;
@@ -516,9 +515,7 @@ void FileSet::release_folder() {
 
 void FileSet::keep_no_descriptors() { impl_->open.keep_none(); }
 
-std::function<void()> FileSet::take_idle_descriptors() const { return impl_->open.take_if_idle(); }
-
-const MountPoint& FileSet::mount() const { return impl_->mount; }
+const MountPoint& FileSet::mount() const { return impl_->open.mount; }
 
 // The kernel reads ahead only within a file, so small cold files would be read one at a time.
 void FileSet::Impl::prefetch(ChunkIndex chunk) const {

@@ -47,8 +47,6 @@ class FileSet : public ChunkReader {
   void release_folder();
   // Then each read opens its files, so that they can be deleted or unmounted at any other time.
   void keep_no_descriptors();
-  // See OpenFiles::take_if_idle(). The next read opens its file again.
-  std::function<void()> take_idle_descriptors() const;
   ~FileSet() override;
 
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;

@@ -55,7 +55,7 @@ std::shared_ptr<const Fd> OpenFiles::find(Key key) {
   const std::lock_guard lock(all().mutex);
   const auto found = own_.find(key);
   if (found == own_.end()) return nullptr;
-  was_used_ = true;
+  found->second->was_used = true;
   all().recent.splice(all().recent.begin(), all().recent, found->second);
   return found->second->fd;
 }
@@ -65,7 +65,6 @@ std::shared_ptr<const Fd> OpenFiles::keep(Key key, std::shared_ptr<const Fd> fd)
   std::list<Kept> closed;
   const std::lock_guard lock(all().mutex);
   if (const auto found = own_.find(key); found != own_.end()) return found->second->fd;
-  was_used_ = true;
   all().recent.push_front({this, key, fd});
   own_[key] = all().recent.begin();
   closed = all().shrink(all().budget);
@@ -81,14 +80,21 @@ void OpenFiles::close(Key key) {
   own_.erase(found);
 }
 
-std::function<void()> OpenFiles::take_if_idle() {
+std::map<MountPoint, std::function<void()>> OpenFiles::take_idle() {
+  std::map<MountPoint, std::list<Kept>> idle;
   const std::lock_guard lock(all().mutex);
-  if (std::exchange(was_used_, false) || own_.empty()) return nullptr;
+  for (auto next = all().recent.begin(); next != all().recent.end();) {
+    const auto kept = next++;
+    if (std::exchange(kept->was_used, false)) continue;
+    kept->owner->own_.erase(kept->key);
+    std::list<Kept>& of_mount = idle[kept->owner->mount];
+    of_mount.splice(of_mount.end(), all().recent, kept);
+  }
 
-  const auto idle = std::make_shared<std::list<Kept>>();
-  for (const auto& [key, kept] : own_) idle->splice(idle->end(), all().recent, kept);
-  own_.clear();
-  return [idle] { idle->clear(); };
+  std::map<MountPoint, std::function<void()>> jobs;
+  for (auto& [where, files] : idle)
+    jobs[where] = [own = std::make_shared<std::list<Kept>>(std::move(files))] { own->clear(); };
+  return jobs;
 }
 
 void OpenFiles::close_all() {

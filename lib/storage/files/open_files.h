@@ -6,9 +6,11 @@
 #include <cstddef>
 #include <functional>
 #include <list>
+#include <map>
 #include <memory>
 #include <unordered_map>
 
+#include "os/mounts.h"
 #include "os/rooted.h"
 
 namespace p2p {
@@ -33,24 +35,26 @@ class OpenFiles {
   // Keeps it open under the key, unless another has done so meanwhile; returns that which is kept.
   std::shared_ptr<const Fd> keep(Key key, std::shared_ptr<const Fd> fd);
   void close(Key key);
-  // If none was used since the last call, gives up all its own, and returns a job that closes them
-  // and may block. Null if there is nothing to close.
-  std::function<void()> take_if_idle();
   // Closes its own, and keeps none from now on. Not while others use it.
   void keep_none();
   // Of all in the process: there are no more descriptors to be had.
   static void close_all();
+  // Gives up the descriptors in the process that were not used since the last call. Returns a job
+  // for each file system, which closes them and may block.
+  static std::map<MountPoint, std::function<void()>> take_idle();
+
+  MountPoint mount;  // of its files; set before the first is kept
 
   struct Kept {
     OpenFiles* owner;
     Key key;
     std::shared_ptr<const Fd> fd;
+    bool was_used = true;
   };
 
  private:
   friend struct AllOpenFiles;
   bool keeps_ = true;
-  bool was_used_ = false;                                   // guarded by the mutex of all
   std::unordered_map<Key, std::list<Kept>::iterator> own_;  // guarded by the mutex of all
 };
 

@@ -121,6 +121,8 @@ class BlobSupply final : public Supply {
   }
 
  private:
+  bool is_for_cache() const { return download.destination().kind == Destination::Kind::kCache; }
+
   // Each step sees only the chunks that are still missing:
   //
   //   1. objects that other entries of the cache have, as hard links; for an only copy, the hashes
@@ -133,10 +135,10 @@ class BlobSupply final : public Supply {
     options.ids = blob_.ids();
     if (options.resumes) options.proofs = blob_.proofs();
     // In a cache, each edition has an entry of its own.
-    if (!is_for_cache_) options.edition = entry.record.blob()->edition;
+    if (!is_for_cache()) options.edition = entry.record.blob()->edition;
 
     const SharingJob none{entry.record.content, disk_.path(), entry.manifest};
-    const SharingJob job = is_for_cache_ ? linkable_files(none) : held_files(none);
+    const SharingJob job = is_for_cache() ? linkable_files(none) : held_files(none);
     disk_.share(edit, options.resumes ? job : none, [this, options] {
       if (context.cache) context.cache->remove_damaged(edit);
       download.open_store(options, [this] { read_rest(); });
@@ -173,7 +175,7 @@ class BlobSupply final : public Supply {
   void read_rest() {
     const auto& shared = disk_.shared();
     const auto io = disk_.connect(
-        shared && is_for_cache_ ? shared->plan(*entry.manifest, disk_.store()) : nullptr,
+        shared && is_for_cache() ? shared->plan(*entry.manifest, disk_.store()) : nullptr,
         blob_.proofs());
     const auto on_access = [this](const Status& checked) {
       if (checked) return download.steer();
@@ -228,7 +230,6 @@ class BlobSupply final : public Supply {
 
   BlobFetch& blob_;
   Checkpointer& disk_ = download.disk();
-  const bool is_for_cache_ = download.destination().kind == Destination::Kind::kCache;
   std::shared_ptr<Consumer> unchecked_;  // whose access check this download finishes; may be null
 };
 

@@ -10,6 +10,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/contents.h"
+#include "engine/path_access.h"
 #include "engine/url/sync/checksum_comparison.h"
 #include "os/disk_space.h"
 #include "storage/download/place.h"
@@ -61,8 +62,8 @@ bool is_tight_disk(const std::filesystem::path& path, std::uint64_t bytes) {
 
 // Nothing if no file can be deleted before the download. An agent does not know the flags of an
 // only copy.
-std::optional<std::filesystem::path> place_of_deletions(const SyncScope& scope) {
-  if (scope.consumer.wants_only_copy()) return scope.source.only_copy_at;
+std::optional<std::filesystem::path> place_of_deletions(const SyncScope& scope, TargetRole role) {
+  if (role != TargetRole::kCopy) return scope.source.only_copy_at;
   const auto& target = scope.request.target;
   return target && target->placement.deletes ? std::optional(scope.spool_folder()) : std::nullopt;
 }
@@ -128,8 +129,8 @@ struct ComparisonJob {
     found.stores_changes = may_store_changes && is_mostly_held && fits_note;
     if (found.stores_changes) found.is_cached = false;
 
-    if (!found.is_cached && serves_target && source.only_copy_at.is_absolute())
-      hash_target(uncached, found);
+    const bool needs_hashes = !found.is_cached && !found.stores_changes && serves_target;
+    if (needs_hashes && source.only_copy_at.is_absolute()) hash_target(uncached, found);
     return found;
   }
 
@@ -140,8 +141,9 @@ struct ComparisonJob {
           with_stated_checksums(*client, *listing, *objects.ids, which, options, are_certain);
 
     const auto target = intended_place(source.only_copy_at, *objects.manifest);
-    found.held_files =
-        source_of_target(target, objects, which, are_certain, options.stop, found.damaged);
+    if (check_may_read(user, *objects.manifest, target))
+      found.held_files =
+          source_of_target(target, objects, which, are_certain, options.stop, found.damaged);
     found.is_cached = found.held_files != nullptr;
     found.is_unchecked = !found.is_cached;
 
@@ -161,29 +163,37 @@ struct ComparisonJob {
   std::shared_ptr<origin::Client> client;
   origin::ListOptions options;
   OnSuspects on_suspects;
+  Requester user;
   bool may_store_changes = false;
 };
 
 }  // namespace
 
-void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects,
+void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects, TargetRole role,
                     bool serves_target, std::function<void(const Result<Comparison>&)> done) {
-  if (skips_store_again(scope, blob))
+  if (role == TargetRole::kCopy && skips_store_again(scope, blob))
     return done(limit_error("the store has no space for ", blob.name).on(Side::kStore));
 
   EntryRecord wanted{.kind = StoredBlob{.kind = blob.blob_kind(), .is_public = !blob.is_closed}};
   wanted.name = blob.name;
   wanted.bytes = blob.bytes;
   set_access(wanted, blob, scope.context.network);
-  const auto find_stored = [&scope, wanted] {
-    return scope.contents.sources_for(wanted, scope.consumer.wants_only_copy());
+  const auto find_stored = [&scope, wanted, role] {
+    return scope.contents.sources_for(wanted, role != TargetRole::kCopy);
   };
 
-  ComparisonJob job{scope.source,          std::move(objects), blob.listing,
-                    find_stored(),         serves_target,      place_of_deletions(scope),
-                    scope.context.origins, scope.options(),    scope.context.on_suspects};
+  ComparisonJob job{scope.source,
+                    std::move(objects),
+                    blob.listing,
+                    find_stored(),
+                    serves_target && role != TargetRole::kCopy,
+                    place_of_deletions(scope, role),
+                    scope.context.origins,
+                    scope.options(),
+                    scope.context.on_suspects,
+                    scope.request.user};
   // Hosts without a cluster key share a hub's files only as a whole version.
-  const bool needs_whole = scope.request.pin || scope.consumer.wants_only_copy();
+  const bool needs_whole = scope.request.pin || role == TargetRole::kOnlyCopy;
   job.may_store_changes = scope.context.stores_changes && blob.listing->bucket && !needs_whole;
   scope.run(std::move(job),
             [&scope, find_stored, done = std::move(done)](Result<Comparison> found) {

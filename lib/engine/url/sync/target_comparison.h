@@ -25,10 +25,16 @@ struct Comparison {
   bool stores_changes = false;
 };
 
-// Calls UrlSource::compare. `serves_target`: the target is to become this host's only copy of the
-// blob, so the files that no entry has are hashed. Fails as a full store does if the update is to
-// skip the store again.
-void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects,
+enum class TargetRole {
+  kCopy,      // of the store's data
+  kOffered,   // it may become the only copy, if the update brings most of a large content
+  kOnlyCopy,  // in any case
+};
+
+// Calls UrlSource::compare. `serves_target`: no entry has the blob, so if the target is to become
+// its only copy, the files that no entry has are hashed. Fails as a full store does if the update
+// is to skip the store again.
+void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects, TargetRole role,
                     bool serves_target, std::function<void(const Result<Comparison>&)> done);
 
 }  // namespace p2p::engine

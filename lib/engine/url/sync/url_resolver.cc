@@ -276,7 +276,8 @@ class UrlResolver::Resolution {
     return resolver_.contents_.get(blob_id(blob.digest, blob.blob_kind()));
   }
   bool is_complete(const BlobSource& blob) const {
-    return stored(blob) != nullptr && stored(blob)->entry().is_complete();
+    const Transfer* const same = stored(blob);
+    return same != nullptr && same->entry().is_complete() && !same->entry().has_damaged_target();
   }
 
   // ---- comparison ----
@@ -288,8 +289,10 @@ class UrlResolver::Resolution {
           blob.ids, [&](ChunkIndex i) { return !damaged.contains(blob.listing->objects[i].path); });
 
     activity_ = "comparing the target with ";
-    const bool serves_target = consumer_->wants_only_copy() && !blob.is_alone && !is_complete(blob);
-    compare_target(scope_, blob, std::move(objects), serves_target,
+    role_ = consumer_->wants_only_copy() ? TargetRole::kOnlyCopy
+            : consumer_->offers_target_for(*objects.manifest, blob.is_closed) ? TargetRole::kOffered
+                                                                              : TargetRole::kCopy;
+    compare_target(scope_, blob, std::move(objects), role_, !blob.is_alone && !is_complete(blob),
                    [this, blob](const Result<Comparison>& found) {
                      if (!found) return end(found.error());
                      found->damaged.empty() ? on_compared(blob, *found)
@@ -310,7 +313,10 @@ class UrlResolver::Resolution {
 
   void on_compared(BlobSource blob, const Comparison& found) {
     may_delete_first_ = found.may_delete_first;
-    if (found.is_unchecked)
+    // Otherwise the download decides, by the size of what it fetches.
+    const bool becomes_whole = found.is_cached && !found.held.none() && !is_complete(blob);
+    if (role_ == TargetRole::kOffered && becomes_whole) consumer_->make_only_copy();
+    if (found.is_unchecked && consumer_->wants_only_copy())
       consumer_->warn(
           "the agent does not serve the target's existing files, since it cannot read one or "
           "confirm its checksum; --rehash --no-agent compares them with the origin");
@@ -325,7 +331,9 @@ class UrlResolver::Resolution {
                                  ? stored(blob)->entry().record.in_store() || found.held.none()
                                  : found.is_cached;
     if (stays_whole) return check_access(std::move(blob), found.held);
-    request_.pin ? check_access(std::move(blob)) : narrow(blob, found.held);
+    if (request_.pin) return check_access(std::move(blob));
+    consumer_->lenders = found.lenders;
+    narrow(blob, found.held);
   }
 
   void narrow(const BlobSource& blob, const Bitfield& held) {
@@ -470,7 +478,8 @@ class UrlResolver::Resolution {
   std::optional<UrlLookup> lookup_;
   std::vector<std::string> unmatched_;  // see ObjectList
   bool may_delete_first_ = false;       // see Comparison
-  const char* activity_ = nullptr;      // after the listing
+  TargetRole role_ = TargetRole::kCopy;
+  const char* activity_ = nullptr;  // after the listing
   net::Timer report_timer_{context_.loop, [this] { report_wait(); }};
 };
 
