@@ -91,7 +91,7 @@ add_executable(p2p
   p2p/transfer/inspect_command.cc
   p2p/transfer/mount_command.cc
   p2p/transfer/piped_file.cc
-  p2p/transfer/private_archive.cc
+  p2p/transfer/private_replicas.cc
   p2p/transfer/seed_command.cc
   p2p/transfer/seed_progress.cc
   p2p/transfer/seed_versions.cc

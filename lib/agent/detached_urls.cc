@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
-#include "agent/requester.h"
 #include "base/json.h"
 #include "engine/attempts/driver.h"
 #include "engine/cache/cache.h"
@@ -18,10 +17,7 @@ constexpr Duration kDetachedRetryPause = std::chrono::seconds(10);
 
 Result<engine::Request> saved_request(const std::string& line) {
   try {
-    const nlohmann::json json = parse_exact(line);
-    P2P_ASSIGN(engine::Request request, request_of(json));
-    request.user = requester_of(json);
-    return request;
+    return request_of(parse_exact(line));
   } catch (const nlohmann::json::exception&) {
     return malformed_error("its saved request is corrupt");
   }
@@ -43,9 +39,7 @@ DetachedUrls::DetachedUrls(engine::LocalEngine& engine)
 Status DetachedUrls::add(const engine::Request& request, OnAccepted done) {
   P2P_TRY(check_request(request));
   P2P_TRY(file_.readable());
-  nlohmann::json json = FetchRequest::of(request);
-  set_requester(json, request.user);
-  const std::string line = dump_exact(json);
+  const std::string line = dump_exact(FetchRequest::of(request));
   std::size_t bytes = line.size() + 1;
   for (const auto& [other, fetch] : fetches_) bytes += other == line ? 0 : other.size() + 1;
   if (bytes > kMaxDetachedUrlBytes)

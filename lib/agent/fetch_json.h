@@ -85,6 +85,8 @@ struct FetchRequest {
   std::optional<engine::LocalCopy> local_copy;
   bool served = false;  // the command sends UrlSource::served on the supply channel
   std::string output;   // absolute; of a possible only copy that is compared
+  // The target of an update, if it has the files of `older`, and its engine::identity_of().
+  std::string older_root, older_identity;
   bool tell_queued = false;
   bool tell_times = false;  // see Handle::object_times()
   bool store_only = false;  // it has no target, and does not read
@@ -92,7 +94,7 @@ struct FetchRequest {
   friend void json_fields(auto& f, FetchRequest& r) {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, older, compare,
              only_copy);
-    P2P_KEYS(kHint, tell_queued, tell_times, store_only);
+    P2P_KEYS(kHint, tell_queued, tell_times, store_only, older_root, older_identity);
     P2P_KEYS(kSparse, output, local_copy, served);
     option_fields(f, r.options);
     note_fields(f, r.notes);

@@ -19,6 +19,7 @@
 #include "content/pasted_link.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/path_access.h"
 #include "engine/url/on_demand/served_chunks.h"
 #include "net/inbox.h"
 #include "net/jobs.h"
@@ -38,6 +39,20 @@ constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
 bool can_reach(const engine::TargetOffer& offer) {
   return !offer.identity.empty() && engine::identity_of({offer.folder}) == offer.identity &&
          access(offer.folder.c_str(), X_OK) == 0;
+}
+
+// A delta makes many small reads, which take twice as long through the command. Blocks.
+std::vector<OldSource> read_in_place(std::vector<OldSource> older, const std::string& root,
+                                     const std::string& identity, const engine::Requester& user) {
+  if (older.size() != 1 || !older[0].listing || identity.empty()) return older;
+  const Manifest& listing = *older[0].listing;
+  if (engine::identity_of({root}) != identity || !engine::check_readable(listing, root) ||
+      !engine::check_may_read(user, listing, root))
+    return older;
+
+  if (auto files = FileSet::open(older[0].listing, root, FileSet::Mode::kRead))
+    older[0] = {listing.layout(), *std::move(files), older[0].listing};
+  return older;
 }
 
 class FetchSession;
@@ -86,7 +101,11 @@ class FetchSession : public Session {
       }));
     compares_ = is_url && fetch.compare;
     if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
-    if (fetch.older) older_sizes_ = *fetch.older;
+    if (fetch.older)
+      open_older_ = [sizes = *fetch.older, root = fetch.older_root, identity = fetch.older_identity,
+                     user = request_.user](const std::shared_ptr<ByteSource>& joined) {
+        return read_in_place(split_older(joined, sizes), root, identity, user);
+      };
     request_.accepts_only_copy = !fetch.store_only;
     const bool is_only_copy =
         fetch.only_copy && request_.demand == engine::Demand::kNow && notes_.chunk_ranges.empty();
@@ -141,8 +160,9 @@ class FetchSession : public Session {
       };
       return on_supplied();
     }
+    if (!open_older_) return;
     older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);
-    request_.older = std::bind_front(split_older, older_, older_sizes_);
+    request_.older = std::bind_front(open_older_, older_);
     on_supplied();
   }
 
@@ -271,7 +291,7 @@ class FetchSession : public Session {
   bool tells_times_ = false, compares_ = false;
   bool takes_served_ = false, is_supplied_ = false;
   Time next_progress_, next_waiting_;
-  std::vector<OlderSize> older_sizes_;
+  std::function<std::vector<OldSource>(const std::shared_ptr<ByteSource>&)> open_older_;
   std::shared_ptr<ReadClient> older_;
   std::shared_ptr<Fd> comparison_;
   std::shared_ptr<CommandTarget> target_;

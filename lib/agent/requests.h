@@ -45,7 +45,12 @@ struct ListRequest {
   // If set, the response leaves out the contents that are neither pinned nor among these.
   std::optional<std::vector<ContentId>> pinned_and = {};
   engine::Requester user = {};
-  friend void json_fields(auto& f, ListRequest& r) { P2P_KEYS(kSparse, pinned_and); }
+  // In place of those ids, the contents that are served from this path or a folder above it.
+  std::string served_from = {};
+  friend void json_fields(auto& f, ListRequest& r) {
+    P2P_KEYS(kSparse, pinned_and);
+    P2P_KEYS(kHint, served_from);
+  }
 };
 
 // Every command asks this first. If `brief` is the agent's own_requests_tag(), the response leaves

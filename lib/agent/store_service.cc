@@ -88,13 +88,27 @@ auto reply_to(const Tell& tell) {
       [tell](const auto& result) { result ? tell(nlohmann::json(*result)) : tell(result.error()); };
 }
 
+// Those of `p2p pin`, `seed` and `publish`. A deployment's pins end with the host.
+bool has_lasting_reference(const engine::EntryRecord& record) {
+  return record.is_seeded() || std::ranges::any_of(record.pins, [](const auto& pin) {
+           return !pin.first.starts_with(engine::kFolderOwner);
+         });
+}
+
 Status on_list(LocalEngine& engine, const ListRequest& request, const Tell& tell) {
-  engine.list(
-      request.pinned_and,
-      [tell](const auto& rows) {
-        tell(nlohmann::json{{"contents", *rows}});
-      },
-      request.user);
+  const auto ids = request.served_from.empty() ? request.pinned_and
+                                               : engine.seeder().served_from(request.served_from);
+  // `drain` must not take what it cannot see for absent.
+  std::size_t hidden = 0;
+  if (request.user && !ids)
+    for (const engine::ContentReport& each : engine.report())
+      hidden += has_lasting_reference(each.record) &&
+                !engine.is_visible(each.record.content, request.user);
+
+  const auto reply = [tell, hidden](const auto& rows) {
+    tell(nlohmann::json{{"contents", *rows}, {"hidden_references", hidden}});
+  };
+  engine.list(ids, reply, request.user);
   return {};
 }
 

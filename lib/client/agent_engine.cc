@@ -161,6 +161,10 @@ class RemoteHandle final : public CachedHandle {
     fetch.tell_times = request_.reads && fetch.url.has_value();
     fetch.store_only = !request_.target && !request_.reads && !fetch.local_copy;
     fetch.aws = credentials_;
+    if (std::error_code ignored; !older_root.empty()) {
+      fetch.older_root = std::filesystem::absolute(older_root, ignored);
+      fetch.older_identity = engine::identity_of({older_root});
+    }
     const std::size_t limit =
         client_.is_remote() ? agent::kGrantPortLimits.line_bytes : net::kMaxLineBytes;
     if (dump_exact(line_of(fetch)).size() > limit) {

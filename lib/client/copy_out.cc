@@ -200,10 +200,9 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
 }  // namespace
 
 Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop) {
-  StoreOptions options;
+  StoreOptions options = only_copy_options(job.request_space, stop);
   if (!job.part.empty()) options.part = job.part;
-  options.resume_job.stop = stop;
-  options.resumes = false;
+  options.resumes = options.is_read_by_name = false;
   options.checks_space = false;  // clones and links need none
   // Peers are served from the store, whose pages a second large copy would push out of the cache.
   options.drops_written_pages =

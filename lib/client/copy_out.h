@@ -31,7 +31,8 @@ struct CopyOut {
   Bitfield written = {};  // to that store, during the download
 };
 
-// Needs the first four fields of `job`. For an update this hashes the target. Blocks.
+// Needs the first four fields of `job`, and uses its `request_space`. For an update this hashes the
+// target. Blocks.
 Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop);
 // The options of a target that the agent downloads into.
 StoreOptions only_copy_options(const RequestSpace& request_space, const std::stop_token& stop);

@@ -11,6 +11,7 @@
 #include "engine/cache/catalog.h"
 #include "engine/cache/retention.h"
 #include "net/log.h"
+#include "os/disk_space.h"
 #include "os/private_file.h"
 #include "os/remove_tree.h"
 #include "storage/download/partial_folder.h"
@@ -62,7 +63,7 @@ void evict_unused_stores(const fs::path& folder, const engine::Shortage& shortag
     const auto idle = fs::file_time_type::clock::now() - used;
     const Time touched = net::Loop::now() - std::chrono::duration_cast<Duration>(idle);
     unused.push_back({.content = *id,
-                      .disk_bytes = engine::disk_bytes_of(each->path() / "contents"),
+                      .disk_bytes = disk_bytes_of(each->path() / "contents"),
                       .idle_seconds = idle / std::chrono::seconds(1),
                       .touched = touched});
   }

@@ -119,6 +119,12 @@ Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
                                                            "contents");
 }
 
+Result<std::vector<engine::ListedContent>> list_served_from(const Client& agent,
+                                                            const std::filesystem::path& path) {
+  return decode_response<std::vector<engine::ListedContent>>(
+      ask_from_any_thread(agent, agent::ListRequest{.served_from = path}), "contents");
+}
+
 Result<nlohmann::json> list_contents_json(const Client& agent) {
   return agent.ask_for<nlohmann::json>(agent::ListRequest(), "contents");
 }

@@ -40,6 +40,10 @@ bool request_space(const Client& client, std::uint64_t device, std::uint64_t byt
 // Returns the evicted bytes.
 Result<std::uint64_t> remove_unused(const Client& agent);
 
+// At least the contents that are served from this absolute path, or from a folder above it.
+Result<std::vector<engine::ListedContent>> list_served_from(const Client& agent,
+                                                            const std::filesystem::path& path);
+
 // See LocalEngine::on_placed(). Blocks; for any thread. A failure only delays an eviction.
 void report_place(const Client& client, const ContentId& id, const std::filesystem::path& target,
                   bool replaces);

@@ -164,8 +164,13 @@ class TargetWriter final : public engine::ProxyHandle {
     if (!engine::is_large(*manifest)) notes_.offer.reset();
     run_job(
         loop_,
-        [job = CopyOut{content_, manifest, target_, request_.part}, source = source_,
-         checks_space = checks_space_for_both(), is_offered = notes_.offer.has_value(),
+        [job = CopyOut{.content = content_,
+                       .manifest = manifest,
+                       .target = target_,
+                       .part = request_.part,
+                       .request_space = source_.request_space},
+         source = source_, checks_space = checks_space_for_both(),
+         is_offered = notes_.offer.has_value(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
           if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
                                  job.target.placement))
@@ -253,6 +258,7 @@ class TargetWriter final : public engine::ProxyHandle {
     if (request.compares()) check_after_comparison(*request.url());
     inner_ = source_.open(std::move(request), notes_, std::move(events));
     inner_->known_manifest = known;
+    if (older_ && store_ && notes_.offer) inner_->older_root = store_->target();
     inner_->on_needs_target = [this, known] {
       const ConnectTarget connect = inner_->target_channel();
       if (!connect || (!is_only_copy() && !notes_.offer)) return;

@@ -26,6 +26,8 @@ class CachedHandle : public engine::ProxyHandle {
   std::function<void()> on_needs_target;
   // If set before it opens, the link's manifest is not passed and decoded a second time.
   std::shared_ptr<const Manifest> known_manifest;
+  // If set before the loop turns, the cache may read the request's older version there by itself.
+  std::filesystem::path older_root;
 };
 
 // The cache that a TargetWriter copies from.

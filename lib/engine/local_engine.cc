@@ -16,6 +16,7 @@
 #include "engine/cache/store_suspects.h"
 #include "engine/cache/superseded.h"
 #include "engine/network.h"
+#include "engine/path_access.h"
 #include "engine/seed/seeder.h"
 #include "engine/siblings/siblings.h"
 #include "engine/transfer_queries.h"
@@ -605,13 +606,18 @@ bool LocalEngine::is_needed_by_peers() const {
 void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListed done,
                        const Requester& user) {
   if (pinned_and) std::sort(pinned_and->begin(), pinned_and->end());
-  seeder_->check_paths([this, user, ids = std::move(pinned_and), done = std::move(done)] {
+  const auto is_named = [ids = pinned_and.value_or(std::vector<ContentId>())](const ContentId& id) {
+    return std::binary_search(ids.begin(), ids.end(), id);
+  };
+  const auto is_selected = [is_named, wants_all = !pinned_and](const EntryRecord& record) {
+    return wants_all || record.is_pinned() || is_named(record.content);
+  };
+  const auto make_rows = [this, user, is_named, is_selected, done = std::move(done)] {
     const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
     std::vector<ListedContent> rows;
     for (const auto& [id, transfer] : contents_->all()) {
-      const bool is_selected = !ids || std::binary_search(ids->begin(), ids->end(), id);
-      if (!is_selected && !transfer->entry().record.is_pinned()) continue;
-      if (!is_visible(id, user)) continue;
+      if (!is_selected(transfer->entry().record)) continue;
+      if (!is_visible(id, user) && !(is_named(id) && find(id.hex(), user))) continue;
 
       ContentReport each = report_of(*context_, *transfer);
       each.in_use |= borrowed.contains(id);
@@ -621,7 +627,8 @@ void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListe
       rows.back().owners = owners(id);
     }
     done(std::move(rows));
-  });
+  };
+  seeder_->check_paths(make_rows, is_selected);
 }
 
 // Reports the first error, after all contents of that name are changed.

@@ -165,6 +165,15 @@ Status check_may_read(const Requester& user, const Manifest& manifest,
   return {};
 }
 
+Status check_readable(const Manifest& manifest, const std::filesystem::path& root) {
+  for (const p2p::Entry& entry : manifest.entries)
+    if (const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
+        entry.is_file() && entry.size_bytes > 0 &&
+        faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
+      return system_error("read", path, errno);
+  return {};
+}
+
 bool lies_in_closed_folder(const std::vector<std::filesystem::path>& paths) {
   return std::ranges::any_of(paths, [](const std::filesystem::path& path) {
     std::error_code failure;

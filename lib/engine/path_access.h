@@ -19,6 +19,9 @@ Status check_may_read(const Requester& user, const Manifest& manifest,
                       const std::filesystem::path& root, const FileSet::Parts& parts = {},
                       const std::vector<FileEvidence>* seen = nullptr);
 
+// Fails if this process may not read a file. It reads no data.
+Status check_readable(const Manifest& manifest, const std::filesystem::path& root);
+
 // Whether other users cannot enter some folder above one of the paths. True if in doubt.
 bool lies_in_closed_folder(const std::vector<std::filesystem::path>& paths);
 

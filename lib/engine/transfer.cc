@@ -1,8 +1,6 @@
 #include "engine/transfer.h"
 
-#include <fcntl.h>
 #include <malloc.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -15,6 +13,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
+#include "engine/path_access.h"
 #include "engine/siblings/siblings.h"
 #include "engine/url/sync/check_notes.h"
 #include "net/jobs.h"
@@ -112,15 +111,6 @@ std::string summary_of(const FetchProgress& done) {
 }
 
 }  // namespace
-
-Status check_readable(const Manifest& manifest, const std::filesystem::path& root) {
-  for (const p2p::Entry& entry : manifest.entries)
-    if (const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
-        entry.is_file() && entry.size_bytes > 0 &&
-        faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
-      return system_error("read", path, errno);
-  return {};
-}
 
 Transfer::Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id,
                    EntryKind kind, std::function<void()> remove)

@@ -201,7 +201,4 @@ class Transfer final : private Steps {
   std::string unverified_;  // the download's warning, for later requests
 };
 
-// Fails if this process may not read a file. It reads no data, but blocks.
-Status check_readable(const Manifest& manifest, const std::filesystem::path& root);
-
 }  // namespace p2p::engine

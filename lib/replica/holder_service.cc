@@ -139,6 +139,7 @@ class DrainSession : public agent::Session {
       : engine_(engine),
         service_(service),
         drains_(!request.undo),
+        user_(request.user),
         tell_(std::move(tell)),
         replicas_(drains_ ? service.holder().count(CopyState::kComplete) : 0),
         timer_(engine.loop(), [this] { check(); }) {
@@ -183,13 +184,16 @@ class DrainSession : public agent::Session {
     std::vector<std::string> titles;
     for (const engine::ContentReport& report : engine_.report())
       if (drains_ && !report.is_replica && !owners_of(report.record).empty())
-        titles.push_back(report.record.title());
+        titles.push_back(engine_.is_visible(report.record.content, user_)
+                             ? report.record.title()
+                             : "another user's content");
     return titles;
   }
 
   engine::LocalEngine& engine_;
   HolderService& service_;
   const bool drains_;
+  const engine::Requester user_;
   const agent::Tell tell_;
   const std::size_t replicas_;
   Time deadline_ = kNever;

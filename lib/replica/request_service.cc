@@ -249,6 +249,9 @@ class PruneSession : public agent::Session {
 
 agent::Started start_change(engine::LocalEngine& engine, const ReplicateOrder& order,
                             const agent::Tell& tell) {
+  // Every user can read a replica.
+  for (const ContentId& id : order.stored)
+    if (order.user) P2P_TRY(engine.find(id.hex(), order.user));
   P2P_ASSIGN(auto trackers,
              planning_trackers(engine, order.trackers, order.link.value_or(Link()).trackers));
   if (order.keep) {

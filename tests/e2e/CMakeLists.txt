@@ -140,7 +140,7 @@ add_e2e_classes(cp/cp Targets Habits Permissions Excludes Mounts Sources Sudo Fa
 add_e2e_classes(agent/dead_mount DeadMount)
 add_e2e_classes(cp/cp_agents Routes Fallbacks Privacy Networks Changes BesideLastRelease)
 add_e2e_classes(cp/cluster_disks Gpfs Lustre Beegfs Cephfs Xfs Fetches Clones)
-add_e2e_classes(cp/colleagues Groups Updates Interruptions Unreadable Store)
+add_e2e_classes(cp/colleagues Groups Updates Interruptions Unreadable)
 add_e2e_classes(cp/cp_live Changes Writers GoodCopies EditorsAndLocks AsIs Surroundings)
 add_e2e_classes(cp/cp_url Reads Selections OtherOrigins Disturbances ThroughAgents BesideLastRelease)
 add_e2e_classes(cp/random_nights RandomNights Explanations)

@@ -1,6 +1,7 @@
 // Parts, on-demand readers and whole fetches that share one cache entry.
 #include <catch2/catch.hpp>
 
+#include "os/disk_space.h"
 #include "tests/engine/hosts.h"
 
 using namespace p2p;

@@ -14,7 +14,6 @@
 #include "absl/strings/strip.h"
 #include "base/hex_id.h"
 #include "base/limits.h"
-#include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
@@ -83,12 +82,6 @@ Status make_read_only(const Manifest& manifest, const fs::path& parent, const st
   });
 }
 
-bool may_have_private_files(ByteView encoded_manifest) {
-  if (!may_have_private_entries(encoded_manifest)) return false;
-  const auto manifest = decode_manifest(encoded_manifest);
-  return !manifest || std::ranges::count(private_entries(*manifest), true) > 0;
-}
-
 Result<Bytes> read_manifest(const fs::path& path, const EntryRecord& record) {
   const auto id = record.is_blob() ? record.blob()->manifest : record.content;
   if (!id) return io_error(Cause::kNotFound, "this file was never fetched completely");
@@ -97,16 +90,24 @@ Result<Bytes> read_manifest(const fs::path& path, const EntryRecord& record) {
   return Bytes(text.begin(), text.end());
 }
 
-// A content's folder starts closed to other users. It gets the mode of its parent once the manifest
-// shows that no file is private. Names, attributes and hashes of private files stay hidden too.
-// It loses an inherited setgid bit, since the service's sandbox refuses any mode with that.
-Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
-  const bool is_open = !may_have_private_files(encoded_manifest);
-  struct stat parent {};
-  if (stat(folder.parent_path().c_str(), &parent) != 0 ||
-      chmod(folder.c_str(), parent.st_mode & (is_open ? 0777 : 0700)) != 0)
+// A change drops an inherited setgid bit, since the service's sandbox refuses any mode with that.
+Status set_permissions(const fs::path& folder, mode_t permissions) {
+  struct stat status {};
+  if (stat(folder.c_str(), &status) != 0 ||
+      ((status.st_mode & ACCESSPERMS) != permissions && chmod(folder.c_str(), permissions) != 0))
     return system_error("set the mode of", folder, errno);
   return {};
+}
+
+// A content's folder starts closed to other users, so the names and hashes of its files stay hidden
+// too. The store's own mode decides who the others are.
+Status set_folder_access(const fs::path& folder, const EntryRecord& record) {
+  return set_permissions(folder, record.is_restricted() ? 0700 : 0755);
+}
+
+Status make_contents_folder(const fs::path& store) {
+  P2P_TRY(make_folder(store / kContents, 0711));
+  return set_permissions(store / kContents, 0711);
 }
 
 // 0 if it is missing.
@@ -126,7 +127,7 @@ Result<Catalog> Catalog::open(const fs::path& folder) {
   if (!lock && lock.error().code == ErrorCode::kExists)
     return exists_error(Cause::kInUse, "another agent is using the store " + folder.string());
   P2P_ASSIGN(catalog.lock_, std::move(lock));
-  P2P_TRY(make_folder(folder / kContents, 0755));
+  P2P_TRY(make_contents_folder(folder));
   P2P_TRY(make_folder(folder / kRemoved, 0700));
   return catalog;
 }
@@ -164,6 +165,8 @@ std::optional<Left> Catalog::load_one(const ContentId& id) const {
   auto decoded = !text       ? Result<EntryRecord>(text.error())
                  : is_absent ? malformed_error("its record is missing")
                              : decode_record(**text, id);
+  // Versions up to 0.9.0 close only the folders of contents with private files.
+  if (!decoded || decoded->is_restricted()) (void)set_permissions(folder, 0700);
   if (decoded) return Left{*std::move(decoded), std::nullopt};
   Left left{salvage_record(text ? text->value_or("") : "", id), decoded.error(),
             decoded.error().code != ErrorCode::kMalformed};
@@ -249,13 +252,14 @@ Status Catalog::make_place(const ContentId& content) const {
   if (make_folder(folder_of(content), 0700)) return {};
   // Operators empty a running store to free its disk.
   P2P_TRY(make_folder(folder_, 0700));  // its group may be that of all users
-  P2P_TRY(make_folder(folder_ / kContents, 0755));
+  P2P_TRY(make_contents_folder(folder_));
   P2P_TRY(make_folder(folder_ / kRemoved, 0700));
   return make_folder(folder_of(content), 0700);
 }
 
 Status Catalog::save(const EntryRecord& record) const {
   P2P_TRY(make_place(record.content));
+  P2P_TRY(set_folder_access(folder_of(record.content), record));
   return write_file_atomically(folder_of(record.content) / kRecord,
                                encode_record(without_cluster_key(record)));
 }
@@ -266,7 +270,6 @@ fs::path Catalog::manifest_path(const ContentId& content) const {
 
 Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
   P2P_TRY(make_place(content));
-  P2P_TRY(set_folder_access(folder_of(content), encoded));
   // Who may read the store may take contents out of it, and needs it for that.
   return write_file_atomically(manifest_path(content), text_of(encoded), {.mode = 0644});
 }

@@ -4,7 +4,9 @@
 //   clock             engine/cache/cache.h, in seconds, as text
 //   suspects          engine/cache/store_suspects.h
 //   names             what origins said of names, a JSON object a line (agent/store_blobs.h)
-//   contents/ID/      one content, ID in hex; mode 0700 if it has private files
+//   lost              engine/cache/lost_targets.h
+//   contents/         other users cannot list it, since an id may be as good as a link
+//   contents/ID/      one content, ID in hex; mode 0700 while it is restricted
 //     holding         engine/cache/entry_record.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
@@ -27,7 +29,6 @@
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
 #include "engine/cache/entry_record.h"
-#include "os/disk_space.h"
 #include "os/rooted.h"
 #include "storage/files/file_set.h"
 #include "storage/records/file_index.h"
@@ -66,8 +67,6 @@ struct Found {
   Error problem;                     // why there are no files
   std::uint64_t overhead_bytes = 0;  // see Catalog::overhead_of()
 };
-
-using p2p::disk_bytes_of;
 
 class Catalog {
  public:

@@ -4,7 +4,9 @@
 #include <set>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "content/private_entries.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
@@ -169,7 +171,7 @@ Error removed_during_copy() {
 // Touches no disk. A wrong guess only supplies hashes that no file matches.
 bool may_be_same(const EntryRecord& record, const std::vector<std::filesystem::path>& paths) {
   const FileSet::Parts parts = record.parts();
-  if (paths.size() == 1) return parts.empty() && record.source() == paths.front();
+  if (paths.size() == 1) return parts.empty() && record.source() == paths.front().native();
   return parts.size() == paths.size() && std::ranges::all_of(paths, [&](const auto& path) {
            return parts.contains((path / "").parent_path().filename().string());
          });
@@ -496,8 +498,21 @@ void Seeder::end_copy(const ContentId& id, const Status& outcome) {
   for (const OnDone& caller : ended.mapped()) caller(outcome);
 }
 
+std::vector<ContentId> Seeder::served_from(const std::string& path) const {
+  std::vector<ContentId> ids;
+  for (const auto& [id, transfer] : contents_.awake()) {
+    const std::string own = user_path_of(transfer->entry().record);
+    const absl::string_view folder = absl::StripSuffix(own, "/");
+    if (!own.empty() && absl::StartsWith(path, folder) &&
+        (path.size() == folder.size() || path[folder.size()] == '/'))
+      ids.push_back(id);
+  }
+  return ids;
+}
+
 // One check at a time for each path, since its disk may hang.
-void Seeder::check_paths(std::function<void()> done) {
+void Seeder::check_paths(std::function<void()> done,
+                         const std::function<bool(const EntryRecord&)>& only) {
   const Time now = net::Loop::now();
   std::erase_if(damaged_, [this](const auto& each) {
     const Transfer* const transfer = contents_.get(each.first);
@@ -509,6 +524,7 @@ void Seeder::check_paths(std::function<void()> done) {
     // Between listings, a target is checked by its stamps; see Transfer::check_files().
     const bool is_listed_target = done && entry.record.target() != nullptr && entry.is_complete();
     if ((!entry.record.is_seeded() && !is_listed_target) || entry.is_unknown) continue;
+    if (only && !only(entry.record)) continue;
     if (const auto [check, is_new] = checks_.try_emplace(id, now); !is_new) {
       if (now - check->second >= kDiskTimeout && entry.record.is_seeded())
         transfer->edit().set_problem(

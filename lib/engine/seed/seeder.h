@@ -29,7 +29,10 @@ class Seeder {
   void copy_to_cache(const ContentId& id, OnDone done);
   // Updates the problems of all seeded paths. With `done`, which does not wait for a hung disk, it
   // also ends the entries whose `--copy none` targets are gone.
-  void check_paths(std::function<void()> done);
+  void check_paths(std::function<void()> done,
+                   const std::function<bool(const EntryRecord&)>& only = nullptr);
+  // The contents that are served from this path, or from a folder above it.
+  std::vector<ContentId> served_from(const std::string& path) const;
   void tick();
 
  private:

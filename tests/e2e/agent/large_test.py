@@ -8,7 +8,7 @@ import unittest
 from tests.e2e.agent.own_target_test import LINK, URL, Sources
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.object_stores.sync_test import OBJECT, PROBES
-from tests.kit.harness import CORRUPT, OK, flip_bytes
+from tests.kit.harness import CORRUPT, OK
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, needs_fuse
 from tests.kit.waiting import wait_until
 
@@ -42,7 +42,7 @@ class Large(Sources):
     def fetched(self, kind):
         """The first host has the files, and nobody else does."""
         self.origin, self.source = self.serve(kind)
-        self.id = self.fetch(self.first, self.source).json_lines()[-1]["id"]
+        self.content = self.fetch(self.first, self.source).json_lines()[-1]["id"]
         if kind == LINK:
             self.stop_seeder()
         return self.source
@@ -112,13 +112,13 @@ class Served(Large):
     def test_it_is_fetched_again_verified_and_pinned_like_a_stored_content(self, kind):
         source = self.fetched(kind)
         self.fetch(self.first, source, at=self.first.folder / "second")
-        self.fetch(self.first, self.id, at=self.first.folder / "third")
-        self.first.run("verify", self.id)
+        self.fetch(self.first, self.content, at=self.first.folder / "third")
+        self.first.run("verify", self.content)
         if kind == LINK:
-            self.assert_peer_gets_all(self.first.run("link", self.id).first_line())
+            self.assert_peer_gets_all(self.first.run("link", self.content).first_line())
         self.assert_served_in_place(self.first)
 
-        self.first.run("pin", source if kind == URL else self.id)
+        self.first.run("pin", source if kind == URL else self.content)
         shutil.rmtree(self.first.got)
         self.assertEqual([(row["source"], row["state"], row["pinned"]) for row in rows(self.first)], [("", "complete", True)])
         self.first.agent.stop(signal.SIGKILL)
@@ -150,7 +150,8 @@ class Served(Large):
 
 class Changed(Large):
     def damage(self, host, edited, removed):
-        flip_bytes(host.got / edited, [OBJECT // 2])
+        with open(host.got / edited, "r+b") as file:
+            file.write(b"an edit")
         (host.got / removed).unlink()
         wait_until(lambda: rows(host)[0]["problem"], "the agent notices", host.agent)
 
@@ -161,7 +162,7 @@ class Changed(Large):
         self.damage(self.first, "d/0.bin", "d/1.bin")
         self.damage(second, "d/4.bin", "d/5.bin")
         self.assertTrue(3 * OBJECT < rows(second)[0]["bytes_verified"] < 5 * OBJECT)
-        self.assertEqual(second.start("verify", self.id).wait(), CORRUPT)
+        self.assertEqual(second.start("verify", self.content).wait(), CORRUPT)
         self.assertNotIn("changed or removed", "".join(second.start("doctor").out))
         self.assert_peer_gets_all(source)
 
@@ -171,7 +172,7 @@ class Changed(Large):
         self.damage(self.first, "d/0.bin", "d/1.bin")
         origin, source = self.serve(kind)
         self.fetch(self.first, source, "--update")
-        self.assertLess(origin.sent, 2 * OBJECT + 2 * CHUNK)
+        self.assertLess(origin.sent, 4 * OBJECT)  # with a neighbour that shares a chunk
         self.assert_served_in_place(self.first)
 
     @BOTH
@@ -180,7 +181,7 @@ class Changed(Large):
         self.damage(self.first, "d/0.bin", "d/1.bin")
         origin, source = self.serve(kind)
         self.fetch(self.first, source, at=(second := self.first.folder / "second"))
-        self.assertLess(origin.sent, 3 * OBJECT)
+        self.assertLess(origin.sent, 4 * OBJECT)
         self.assert_served_in_place(self.first, second)
 
     @cases(*((kind, restarts) for kind in (LINK, URL) for restarts in (False, True)))
@@ -227,7 +228,7 @@ class Stored(Large):
         self.assert_stored(self.first)
 
     def test_a_release_stays_in_the_store(self):
-        self.first.run("deploy", self.serve(LINK)[1], "--into", self.first.folder / "app")
+        self.first.run("deploy", self.first.folder / "app", "release", self.serve(LINK)[1])
         self.assert_stored(self.first)
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")

@@ -3,6 +3,7 @@
 import os
 import pathlib
 import shutil
+import signal
 import unittest
 
 from tests.e2e.agent.own_target_test import LINK, URL, Sources
@@ -18,7 +19,14 @@ class Versions(Sources):
     def setUp(self):
         super().setUp()
         self.start_cluster(key=True)
-        self.own_host = self.host(agent=True)
+        self.own_host = self.host()
+        self.start_agent()
+
+    def start_agent(self, *flags):
+        if self.own_host.agent:
+            self.own_host.agent.stop()
+        (config := self.folder / "agent.toml").touch()
+        self.own_host.start_agent(*self.network_flags, "--config", config, *flags)
 
     def next_version(self, kind=LINK):
         for name in self.files:
@@ -38,8 +46,8 @@ class Versions(Sources):
         (clock := host.store / "clock").write_text(f"{int(clock.read_text()) + seconds}\n")
         host.restart_agent()
         wait_until(lambda: not any(row["in_use"] for row in host.run("list", "--json").json_lines()), "the store is loaded")
-        host.agent.process.send_signal(1)
-        host.agent.wait_line(host.agent.err, lambda line: "reload" in line)
+        host.agent.process.send_signal(signal.SIGHUP)
+        host.agent.wait_line(host.agent.err, lambda line: "reloaded" in line)
         return self.ids()
 
 
@@ -52,7 +60,7 @@ class Updates(Versions):
 
     def test_a_large_one_does_not(self):
         self.env["P2P_TEST_LARGE_BYTES"] = "100000"
-        self.kept_after(0)
+        self.start_agent()
         ids = [self.fetch(self.next_version(), "--overwrite", "--copy", "copy") for _ in range(2)]
         self.assertEqual(self.kept_after(GRACE), {ids[1]})
 
@@ -70,8 +78,7 @@ class Updates(Versions):
         self.assertEqual(self.kept_after(GRACE), ids)
 
     def test_the_entries_with_the_unchanged_objects_of_a_prefix_stay(self):
-        self.own_host.agent.stop()
-        self.own_host.start_agent(*self.network_flags, "--store-changes")
+        self.start_agent("--store-changes")
         self.put("big.bin", os.urandom(20 * MIB))
         for night in range(5):
             self.put("latest.bin", os.urandom(OBJECT + night))
@@ -80,8 +87,7 @@ class Updates(Versions):
         self.sync(self.host(agent=True), reads=0)
 
     def test_a_base_is_evicted_before_a_content_that_was_used_less_recently(self):
-        self.own_host.agent.stop()
-        self.own_host.start_agent(*self.network_flags, "--max-size", "500kB")  # for three versions
+        self.start_agent("--max-size", "500kB")  # for three versions
         other = self.fetch(self.next_version(), at="other")
         ids = [self.fetch(self.next_version(), "--overwrite") for _ in range(3)]
         self.assertEqual(self.ids(), {other, *ids[1:]})
@@ -102,7 +108,7 @@ class Updates(Versions):
 class Releases(Versions):
     def test_a_pruned_release_leaves(self):
         for _ in range(5):
-            self.own_host.run("deploy", self.next_version(), "--into", self.own_host.folder / "app", "--keep", 2)
+            self.own_host.run("deploy", self.own_host.folder / "app", "release", self.next_version(), "--keep", 2)
         self.assertEqual(len(self.ids()), 5)
         self.assertEqual(self.kept_after(GRACE), {release.name for release in (self.own_host.folder / "app/releases").iterdir()})
 

@@ -217,15 +217,5 @@ class Unreadable(Colleagues):
         self.assertIn("nothing in set matches", self.cp(self.ann, "--only", "/absent", code=USAGE))
 
 
-class Store(Colleagues):
-    def test_a_private_archive_enters_a_shared_store_with_a_warning(self):
-        host = HostOf(self, "host", USER).start_agent()
-        for mode, flags, warns in ((0o755, (), False), (0o700, (), True), (0o700, ("--no-agent",), False)):
-            self.source.chmod(mode)
-            said = host.run("fetch", self.serve_archive(self.source)[1], "-o", host.copy, "--overwrite", *flags).error_text()
-            self.assertEqual("`p2p cp` copies privately" in said, warns, said)
-            self.stop_seeder()
-
-
 if __name__ == "__main__":
     unittest.main()

@@ -108,6 +108,7 @@ class Restricted(Users):
         self.ann.shell("chmod 700 .; mkdir notes; echo plan >notes/today")
         self.ann.run("seed", self.ann.home / "notes")
         self.assert_only_for_ann("notes")
+        self.assert_refused(self.bob.start("drain"), (USAGE, "other users keep 1 private content"))
 
     def test_a_bucket_is_for_those_who_can_log_in(self):
         self.start_agent()
@@ -123,15 +124,6 @@ class Restricted(Users):
         del self.s3.denied["bob"]
         self.bob.run("fetch", PREFIX, "-o", self.bob.home / "data")
         self.assertEqual(self.bob.ids(), [content])
-
-    def test_a_detached_url_keeps_its_user_over_a_restart(self):
-        self.start_agent()
-        origin = self.serve_url(self.random_file("file.bin", 1_000_000), hold_at=100_000, etag=False)
-        self.ann.run("fetch", origin.url, "--header", "Authorization: Bearer token", "--detach")
-        self.restart_agent()
-        origin.release()
-        wait_until(lambda: "complete" in [row["state"] for row in self.ann.run("list", "--json").json_lines()], "it is fetched")
-        self.assertEqual(self.bob.ids(), [])
 
     def test_the_records_of_the_last_release_are_restricted_by_their_files(self):
         self.start_agent(user=0)

@@ -122,7 +122,13 @@ Result<bool> has_other_copy(const client::Client& agent, const Link& link,
 Result<std::vector<std::string>> only_copies(const client::Client& agent,
                                              std::set<std::string>& settled) {
   const kube::ModelFolder models(std::filesystem::path(agent.status().store).parent_path());
-  P2P_ASSIGN(const auto listed, client::list_contents(agent));
+  const Result<nlohmann::json> response = agent.ask(agent::ListRequest());
+  P2P_ASSIGN(const auto listed,
+             client::decode_response<std::vector<engine::ListedContent>>(response, "contents"));
+  if (const auto hidden = response->value("hidden_references", std::size_t{0}); hidden > 0)
+    return usage_error("other users keep ", counted(hidden, "private content"),
+                       " here, which only root can see");
+
   std::optional<OtherHosts> hosts;
   std::vector<std::string> titles;
   for (const engine::ListedContent& content : listed) {

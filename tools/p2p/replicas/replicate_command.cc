@@ -13,7 +13,7 @@
 #include "tools/p2p/replicas/image_replication.h"
 #include "tools/p2p/replicas/origin_replication.h"
 #include "tools/p2p/transfer/fetch_progress.h"
-#include "tools/p2p/transfer/private_archive.h"
+#include "tools/p2p/transfer/private_replicas.h"
 
 namespace p2p::cli {
 namespace {

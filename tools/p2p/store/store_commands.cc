@@ -304,7 +304,7 @@ void add_store_commands(CommandSpec& app, Run& run) {
     command->flags.back().envname("P2P_JSON");
     command->footer(absl::StrCat("Example:\n  p2p ", name));
   }
-  add_for_contents(app, run, "link", "Print the link of a content in the agent's store",
+  add_for_contents(app, run, "link", "Print the link of a stored content or a replica",
                    print_links);
   add_for_contents(app, run, "pin", "Protect a content from eviction", pin_contents);
   add_for_contents(app, run, "unpin", "Remove your pin, so that the agent may evict a content",

@@ -37,7 +37,6 @@
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/concurrent_fetch.h"
 #include "tools/p2p/transfer/fetch_progress.h"
-#include "tools/p2p/transfer/private_archive.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
@@ -150,7 +149,6 @@ class FetchRun {
 
   void on_open() {
     if (options_.on_open) options_.on_open(*handle_->manifest());
-    if (job_.agent && has_agent()) warn_of_private_archive(*job_.agent, *handle_->manifest());
     const Part* const part = handle_->part();
     if (const auto& target = job_.request.target) {
       line_.wipe();

@@ -23,7 +23,6 @@
 #include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/transfer/concurrent_mount.h"
 #include "tools/p2p/transfer/fetch_progress.h"
-#include "tools/p2p/transfer/private_archive.h"
 
 namespace p2p::cli {
 namespace {
@@ -157,7 +156,6 @@ class MountRun {
 
   void mount() {
     if (joins_) return join();
-    if (job_.agent && !cache_) warn_of_private_archive(*job_.agent, *handle_->manifest());
     how_.shown_name = shown_name_of(handle_->content());
     how_.times = handle_->object_times();
     const std::int64_t newest = how_.times.empty() ? 0 : std::ranges::max(how_.times);

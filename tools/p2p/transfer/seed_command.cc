@@ -33,7 +33,7 @@
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/transfer/private_archive.h"
+#include "tools/p2p/transfer/private_replicas.h"
 #include "tools/p2p/transfer/seed_progress.h"
 #include "tools/p2p/transfer/seed_versions.h"
 
@@ -195,9 +195,6 @@ Result<Seeding> seed_in_place(const SeedOptions& options,
 
   const Status seeded = run->seed(std::move(own), request,
                                   {how.job.progress, how.on_refused, net::log_warn<std::string>});
-  if (seeded && agent && !options.wants_copies() &&
-      (options.tree.archive || options.tree.private_entries == PrivateEntries::kKeep))
-    for (const auto& path : request.paths) warn_of_private_archive(*agent, path);
   if (seeded) return Seeding{options, std::move(run)};
 
   const Error& why = seeded.error();
@@ -250,7 +247,6 @@ Result<Seeding> seed_from_store(const SeedOptions& options, const client::Client
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(Scan scanned, request.link ? source_of_link(options, *request.link) : scan(options));
   request.scan = std::make_shared<Scan>(std::move(scanned));
-  if (!options.wants_copies()) warn_of_private_archive(agent, *request.scan->manifest);
 
   auto run = std::make_unique<client::SeedRun>(agent);
   if (const Status stored = run->seed_from_store(std::move(request)); !stored)

@@ -175,7 +175,7 @@ EarlierLinks::EarlierLinks(const SeedOptions& options, const client::Client& age
   if (!path) return;
 
   const bool is_one = options.paths.size() == 1;
-  for (const engine::ListedContent& content : client::list_contents(agent).value_or({})) {
+  for (const engine::ListedContent& content : client::list_served_from(agent, *path).value_or({})) {
     if (!may_be_source(content.source, *path, is_one)) continue;
     if (const auto link = client::link_of(agent, content.id)) earlier_.push_back({content, *link});
   }

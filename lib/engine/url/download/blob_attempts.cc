@@ -28,6 +28,7 @@ ObjectPlaces places_at_target(const std::shared_ptr<const Manifest>& manifest,
                                            const std::stop_token&) -> Status {
         return files->get() ? read_run(layout, **files->get(), offset, out) : Error{};
       });
+  source->has_gaps = true;  // its user may have edited some files
   ObjectPlaces places;
   std::uint64_t end = 0;
   const bool has_all = manifest->entries.size() == listing.objects.size();

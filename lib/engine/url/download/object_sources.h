@@ -25,6 +25,7 @@ struct ObjectSource {
 
   const Kind kind;
   const Read read;
+  bool has_gaps = false;                  // a failed read costs only some bytes, and not the source
   std::atomic<bool> is_complete = false;  // it has passed its own final check
   std::atomic<bool> has_failed = false;   // final
 };

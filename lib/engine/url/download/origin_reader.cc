@@ -156,7 +156,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   OriginReader* reader;  // null once it is gone
   peer::OriginRanges ranges;
   Bitfield wanted;
-  std::set<std::size_t> changed;                  // objects whose listed version is gone
+  std::set<std::size_t> changed;  // objects whose listed version is gone
+  std::set<std::uint64_t> gaps;  // offsets at which a source has failed; see ObjectSource::has_gaps
   Bitfield spoiled{config.layout.chunk_count()};  // their chunks
   Status change;                                  // of the first
   peer::OriginWindow window;
@@ -326,12 +327,16 @@ Status OriginReader::Connection::read_range() {
   cut_ = Cut::kNone;
   position_ = slice_first_ = slice_end_ = lease_.range.first;
   is_redirected_ = false;
-  const ObjectPlace place = config_.sources->find(lease_.range.object);
-  is_source_complete_ = place.source && place.source->is_complete;
+  ObjectPlace place = config_.sources->find(lease_.range.object);
 
   std::unique_lock lock(job_->mutex);
+  const bool is_gap = job_->gaps.erase(position_) > 0;
+  if (is_gap) place = {};
+  if (is_gap && job_->has_ranges) lease_.is_open_ended = false;
+  is_source_complete_ = place.source && place.source->is_complete;
   start_ = job_->ranges.start_of(lease_.range.object);
   request_end_ = lease_.is_open_ended ? start_ + object().bytes() : lease_.range.end;
+  if (is_gap && job_->has_ranges) request_end_ = std::min(request_end_, position_ + kMinSplitBytes);
   const bool has_changed = job_->changed.contains(lease_.range.object);
   lock.unlock();
   const Time began = net::Loop::now();
@@ -355,7 +360,9 @@ Status OriginReader::Connection::read_source(const ObjectPlace& place) {
     block.resize(std::min(kSourceBlockBytes, request_end_ - position_));
     if (const auto& source = place.source) {
       if (!source->read(place.offset + position_ - start_, block, stop_)) {
-        if (!stop_.stop_requested()) source->has_failed = true;
+        if (!stop_.stop_requested() && !source->has_gaps) source->has_failed = true;
+        const std::lock_guard lock(job_->mutex);
+        if (source->has_gaps) job_->gaps.insert(position_);
         break;
       }
       *config_.received_bytes += block.size();

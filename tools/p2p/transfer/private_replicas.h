@@ -1,0 +1,13 @@
+// Any user of a cluster's agents can read its replicas, including private files.
+#pragma once
+
+#include "base/id.h"
+#include "content/manifest.h"
+
+namespace p2p::cli {
+
+// Call it before the request. It warns without asking who may use the holders' agents, since the
+// planners can choose other holders at any time.
+void warn_of_private_replicas(const Manifest& manifest, const ContentId& content);
+
+}  // namespace p2p::cli
