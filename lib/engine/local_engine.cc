@@ -847,8 +847,8 @@ void LocalEngine::tidy() {
   std::vector<ContentId> unreadable;
   for (const auto& [id, transfer] : contents_->awake()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
-    const std::uint64_t period =
-        transfer->entry().unloaded ? kTicksPerIdleTargetCheck : kTicksPerTargetCheck;
+    const bool is_costly = transfer->entry().unloaded || transfer->entry().has_damaged_target();
+    const std::uint64_t period = is_costly ? kTicksPerIdleTargetCheck : kTicksPerTargetCheck;
     if (transfer->entry().record.target() != nullptr && ticks_ % period == 0)
       transfer->check_files();
   }

@@ -354,11 +354,12 @@ void Transfer::on_looked(Found found) {
     if (has_completed || !context_.cache->files().contains(record.content))
       context_.cache->index(entry_, nullptr);
     if (has_completed) edit_.save();
-    // A seeded path is never repaired, so its intact chunks are served in any case.
-    if (std::exchange(must_check_, false) || (found.has_suspects && !record.is_seeded()))
+    // A user's files are never repaired, so their intact chunks are served in any case.
+    const bool must_check = std::exchange(must_check_, false);
+    if (record.target() == nullptr && (must_check || (found.has_suspects && !record.is_seeded())))
       return check();
     serve(std::move(found.files), std::move(found.held.encoded_manifest));
-    if (found.has_suspects) return verify();
+    if (must_check || found.has_suspects) return verify();
     // The target may have changed while it was not served. A waiting request compares it anyway.
     return record.has_updated_target() && !consumers_.any(awaits_result) ? check_files() : void();
   }

@@ -133,3 +133,20 @@ TEST_CASE("an only copy is saved in a state that earlier agents do not download"
   CHECK_THAT(text, Catch::Contains(R"("state": "partial")"));
   CHECK(decode_record(text, record.content)->target()->path == "/models/m");
 }
+
+TEST_CASE("a record remembers its users and why it is superseded") {
+  EntryRecord record = example();
+  record.exposure = GENERATE(Exposure::kUndecided, Exposure::kRestricted, Exposure::kOpen);
+  record.users = {1000, 4'000'000'000};
+  record.places = {UINT64_MAX, 1};
+  record.is_superseded = true;
+  record.base = {"name prod", 3};
+
+  const auto read = decode_record(encode_record(record), record.content);
+  REQUIRE(read);
+  CHECK(read->exposure == record.exposure);
+  CHECK(read->places == record.places);
+  CHECK((read->is_superseded && read->base == record.base && !read->expires()));
+  CHECK((read->admits(std::nullopt) && read->admits(User{4'000'000'000})));
+  CHECK(read->admits(User{1001}) == (record.exposure == Exposure::kOpen));
+}

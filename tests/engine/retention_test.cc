@@ -192,3 +192,9 @@ TEST_CASE("the overhead evicts only superseded versions without a reference") {
   for (Kept& one : all) one.disk_bytes = 0;  // the pinned version has all files
   CHECK(to_restore_reserve(with_freed_overhead(all, shared), 100, 0) == std::vector{id(3), id(4)});
 }
+
+TEST_CASE("a superseded version goes before contents that were used longer ago") {
+  std::vector<Kept> all = {kept(1, 10, 100), kept(2, 10, 300), kept(3, 10, 200)};
+  all[0].is_superseded = true;
+  CHECK(to_remove(all, {15, 0, 0}) == std::vector{id(1), id(2)});
+}

@@ -112,7 +112,7 @@ ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(
 # What another folder's header may include of engine/. None of these includes a private one.
 ENGINE_INTERFACE = re.compile(
     r"engine/(engine|local_engine|request|report|seed/seed|reader|read_ahead|network|network_config|fetch_\w+|options_json|proxy_handle|remote_target"
-    r"|attempts/(driver|next_attempt)|cache/(entry_record|limits)|download/rate_history)\.h"
+    r"|user|large_content|attempts/(driver|next_attempt)|cache/(entry_record|limits)|download/rate_history)\.h"
 )
 ENTRY_WRITER = re.compile(r"(?<!const )(?<!const engine::)\bCacheEntry[&*]|const_cast<CacheEntry")
 CACHE_ENTRY = re.compile(r"\bCacheEntry\b")

@@ -166,6 +166,17 @@ class Changed(Large):
         self.assertNotIn("changed or removed", "".join(second.start("doctor").out))
         self.assert_peer_gets_all(source)
 
+    def test_so_it_does_in_an_idle_folder_of_many_files(self):
+        for number in range(100):
+            self.put(f"small/{number}", b"x")
+        self.first.agent.stop()
+        self.first.start_agent(*self.network_flags, "-v")
+        self.fetched(LINK)
+        self.first.agent.wait_line(self.first.agent.err, lambda line: "unloading the file list" in line)
+        self.damage(self.first, "d/0.bin", "d/1.bin")
+        (peer := self.host()).run("fetch", self.source, "-o", peer.got, "--only", "d/4.bin", "--linger", 0, *self.key_flags)
+        self.assert_has(peer.got, {"d/4.bin": self.files["d/4.bin"]})
+
     @BOTH
     def test_an_update_repairs_the_target_and_its_serving(self, kind):
         self.fetched(kind)
