@@ -28,7 +28,7 @@ LABS = {
               "closed", "slow", "medium", "large-1000-nofile", "cp-logins", "killed"],
     "disk": ["disk.py", "--hosts=2", "--mib=64", "--files=200", "--rounds=1"],
     "versions": ["versions.py", "--pair", str(HERE.parent / "bench"), str(HERE), "--rounds=1", "first-bytes", "replicas", "venv/from",
-                 "peers-one/torrent"],
+                 "peers-one/torrent", "agents-update"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],
     "s3": ["s3.py", "--hosts=2", "--mib=4", "--objects=3", "--rounds=1"],

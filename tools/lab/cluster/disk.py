@@ -1,12 +1,20 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Data of real sizes on a real disk (root). Each time includes the hashing and a final sync.
 
-  model      4 cold shards, or a copy of --model, to one host, beside a local cp and rsync.
-             With --mib 4096, the way through agents may take 1.25 times as long as the local cp
+  model      4 cold shards, or a copy of --model, to one host, beside a local cp and rsync
   files      many cold files of 4 KiB to one host; then an update after one has grown, and after one was rewritten
   neighbour  3 small files, alone and while another program has unwritten data
   fleet      a cold model to 8 hosts on limited links by `p2p cp`, from the command's start
   scale      seed, fetch, update and mount through agents, with --files files and with ten times as many
+
+The way through agents has these targets. `direct` is a seed and a fetch without agents.
+
+  model --mib 2048      1.1 times as long as direct; one copy is written, and one is on disk afterwards
+  model --mib 4096      also 1.25 times as long as the local cp
+  files --files 100000  1.2 times as long as direct, for the first copy and for the update after a file has grown
+
+Other sizes are judged alike, but up to 1 GiB and 10,000 files the store gets a second copy by design.
+Written copies are the bytes that the lab's processes write to the disk. On disk, a clone counts as a copy, so use ext4.
 
 `./dev lab sync nightly` has the memory of an agent after many syncs. --folder needs space for three copies.
 """
@@ -14,17 +22,19 @@
 import argparse
 import contextlib
 import functools
+import json
 import os
 import pathlib
 import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from tests.kit.checkout import ROOT
 from tools.lab.cluster import network
-from tools.lab.cluster.comparison import Comparison, Figures, ratios
+from tools.lab.cluster.comparison import Comparison, Figures, medians, ratios
 from tools.lab.cluster.cp import SETTLE_SECONDS, SOURCE, start_sshd
 from tools.lab.cluster.scenario import Link
 from tools.lab.cluster.testbed import Command, Failed, Testbed, executable, positive, run_lab
@@ -35,10 +45,23 @@ SHARDS, FILES_PER_FOLDER, FILE_BYTES = 4, 1000, 4096
 # In the row `scale`, only one in so many files has data, so that both sizes fit into the page cache.
 SCALE_FACTOR, SCALE_DATA_SHARE = 10, 8
 TIMEOUT_S = 3600
-TARGET_MIB, MOST_LOCAL_TIMES = 4096, 1.25
 P2P_WAYS = ("direct", "cp", "agents")
 COLUMNS = {"last_s": "copy, s", "grown_s": "one grows, s", "rewritten_s": "one is rewritten, s", "alone_s": "alone, s", "bounds": "times the bound",
-           "seed_s": "seed, s", "mount_s": "mount and list, s", "agent_mib": "agent's peak, MiB", "mount_mib": "mount's peak, MiB"}
+           "seed_s": "seed, s", "mount_s": "mount and list, s", "agent_mib": "agent's peak, MiB", "mount_mib": "mount's peak, MiB",
+           "written_copies": "copies written", "kept_copies": "copies on disk"}
+
+
+class Limit(NamedTuple):
+    """A target of the way through agents."""
+    figure: str
+    most: float
+    base: str | None = None  # the limit is a ratio to this way's figure
+
+
+ONE_COPY = 1.05  # with the agents' records and logs
+MODEL_LIMITS = (Limit("last_s", 1.1, "direct"), Limit("written_copies", ONE_COPY), Limit("kept_copies", ONE_COPY))
+LOCAL_LIMIT, LOCAL_LIMIT_MIB = Limit("last_s", 1.25, "local"), 4096
+FILES_LIMITS = (Limit("last_s", 1.2, "direct"), Limit("grown_s", 1.2, "direct"))
 
 
 def make_model(folder: pathlib.Path, mib: float) -> None:
@@ -146,6 +169,25 @@ class Bench:
         peaks = [self.bed.memory_mib(name, "VmHWM") for name in ("sender", "receiver") if name in self.bed.processes]
         return {"agent_mib": max(peaks)} if peaks else {}
 
+    def written_bytes(self) -> int:
+        """A process's counter includes the children that it has waited for. The disk's own counter would include other programs."""
+        pids = [os.getpid(), *(process.pid for process in self.bed.processes.values())]
+        return sum(int(pathlib.Path(f"/proc/{pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0]) for pid in pids)
+
+    def judge(self, row: str, runs: Mapping[str, Sequence[Figures]], limits: Sequence[Limit]) -> None:
+        """Skips a limit if a way that it needs has failed, or was not selected."""
+        for figure, most, base in limits:
+            if not {"agents", base or "agents"} <= runs.keys():
+                continue
+
+            value = (ratios(runs["agents"], runs[base]) if base else medians(runs["agents"]))[figure]
+            if self.options.json:
+                print(json.dumps({"row": row, "figure": figure, "base": base, "value": value, "target": most, "met": value <= most}), flush=True)
+            else:
+                subject = f"agents / {base}" if base else "agents"
+                print(f"{row}, {subject}, {COLUMNS[figure].removesuffix(', s')}: {value:.2f}, target {most}:",
+                      "met" if value <= most else "MISSED", flush=True)
+
     def compare(self, row: str, description: str, ways: Sequence[str], measure: Callable[[str, str], Figures]) -> dict[str, list[Figures]]:
         def trial(binary: str, way: str, _logs: pathlib.Path | None) -> Figures:
             with self.trial(binary, way):
@@ -166,20 +208,25 @@ class Bench:
         return figures
 
     def model(self) -> None:
+        def measure(binary: str, way: str) -> Figures:
+            before = self.written_bytes()
+            figures = self.cold_copy(binary, way)
+            written = self.written_bytes() - before
+            kept = int(self.run("du", "--summarize", "--block-size=1", self.work).split()[0])
+            return figures | {"written_copies": written / MIB / mib, "kept_copies": kept / MIB / mib}
+
         if self.options.model:
             shutil.copytree(self.options.model, self.source)
         else:
             make_model(self.source, self.options.mib)
         mib = sum(path.stat().st_size for path in self.source.rglob("*") if path.is_file()) / MIB
-        runs = self.compare("model", f"{mib:.0f} MiB", ("local", "rsync", *P2P_WAYS), self.cold_copy)
-
-        if {"agents", "local"} <= runs.keys() and mib == TARGET_MIB and not self.options.json:
-            times = ratios(runs["agents"], runs["local"])["last_s"]
-            print(f"agents / local: {times:.2f}, target {MOST_LOCAL_TIMES}: {'met' if times <= MOST_LOCAL_TIMES else 'MISSED'}\n", flush=True)
+        runs = self.compare("model", f"{mib:.0f} MiB", ("local", "rsync", *P2P_WAYS), measure)
+        self.judge("model", runs, [*MODEL_LIMITS, LOCAL_LIMIT] if mib == LOCAL_LIMIT_MIB else MODEL_LIMITS)
 
     def files(self) -> None:
         add_files(self.source, range(self.options.files))
-        self.compare("files", f"{self.options.files} files", ("rsync", "cp", "agents"), functools.partial(self.cold_copy, updates=True))
+        runs = self.compare("files", f"{self.options.files} files", ("rsync", *P2P_WAYS), functools.partial(self.cold_copy, updates=True))
+        self.judge("files", runs, FILES_LIMITS)
 
     def neighbour(self) -> None:
         def measure(binary: str, way: str) -> Figures:
@@ -261,7 +308,7 @@ def main() -> int:
     parser.add_argument("--mbit", type=positive(float), default=200, help="of the fleet's links")
     parser.add_argument("--rounds", type=positive(int), default=3, help="the figures are medians (default: 3)")
     parser.add_argument("--folder", default="/var/tmp", help="on the disk to measure (default: %(default)s)")
-    parser.add_argument("--json", action="store_true", help="one JSON line for each row and contender")
+    parser.add_argument("--json", action="store_true", help="one JSON line for each row and contender, and for each target")
     options = parser.parse_intermixed_args()
     if unknown := set(options.rows) - set(ROWS):
         parser.error(f"there is no row {', '.join(sorted(unknown))}")

@@ -17,6 +17,8 @@ KIND                    Mbit/s  figure                                       tar
        delta-bytes-40   40      the same                                     0.45 by from and follow
        delta-time       40      its time                                     0.55 by from, 0.8 by follow
        delta-time-1g    1000    its time                                     2 by follow
+       agents-first     200     time of the first copy through agents        1.15 as a ratio to fetch
+       agents-update    200     time of the update through agents            1.15 as a ratio to fetch
        replicas         200     bytes of the update, at 2 followers          0.45
        crowd            20      bytes of the update, at 8 followers          7.5 MiB for nodejs
        peers-one        20      time of the update by fetch, from, torrent   none; not for go
@@ -83,17 +85,17 @@ def cells(row: Row, result: Result | None) -> list[str]:
     target = "" if row.limit is None else f"{row.limit:g}" + ("" if row.is_relative else f" {row.figure.unit}")
     if result is None:
         return [row.name, "", "", target, "FAILED"]
-    return [row.name, f"{result.value:.2f} {row.figure.unit}", "" if result.by_rsync is None else f"{result.by_rsync:.3f}", target,
-            target and ("met" if result.is_met else "MISSED")]
+    ratio = "" if result.ratio is None else f"{result.ratio:.3f} of {row.base}"
+    return [row.name, f"{result.value:.2f} {row.figure.unit}", ratio, target, target and ("met" if result.is_met else "MISSED")]
 
 
 def report(results: Mapping[Row, Result | None], as_json: bool) -> None:
     if as_json:
         for row, result in results.items():
-            outcome = {"value": result.value, "by_rsync": result.by_rsync, "met": result.is_met} if result else {"failed": True}
+            outcome = {"value": result.value, f"by_{row.base}": result.ratio, "met": result.is_met} if result else {"failed": True}
             print(json.dumps({"row": row.name, "figure": row.figure, "target": row.limit, **outcome}))
     else:
-        print("| row | median | ratio to rsync | target | result |\n|---|---|---|---|---|")
+        print("| row | median | ratio | target | result |\n|---|---|---|---|---|")
         for row, result in results.items():
             print("|", " | ".join(cells(row, result)), "|")
     sys.stdout.flush()

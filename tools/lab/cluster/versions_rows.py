@@ -40,7 +40,7 @@ class Setting(NamedTuple):
 
 class Result(NamedTuple):
     value: float
-    by_rsync: float | None
+    ratio: float | None
     is_met: bool
 
 
@@ -50,7 +50,8 @@ class Row(NamedTuple):
     route: str
     figure: Figure
     limit: float | None  # None: the row only reports its figure
-    is_relative: bool = True  # False: the limit is in the figure's unit, and the row needs no run of rsync
+    is_relative: bool = True  # False: the limit is in the figure's unit, and the row needs no run of its base
+    base: str = RSYNC  # the route that the ratio refers to
 
     @property
     def name(self) -> str:
@@ -58,7 +59,7 @@ class Row(NamedTuple):
 
     @property
     def routes(self) -> tuple[str, ...]:
-        return (RSYNC, self.route) if self.is_relative else (self.route,)
+        return (self.base, self.route) if self.is_relative else (self.route,)
 
     def result(self, runs: Mapping[str, Sequence[Figures]]) -> Result | None:
         """Returns None if a run that the row needs has failed."""
@@ -66,8 +67,8 @@ class Row(NamedTuple):
             return None
 
         value = medians(runs[self.route])[self.figure]
-        by_rsync = ratios(runs[self.route], runs[RSYNC])[self.figure] if self.is_relative else None
-        return Result(value, by_rsync, self.limit is None or (value if by_rsync is None else by_rsync) <= self.limit)
+        ratio = ratios(runs[self.route], runs[self.base])[self.figure] if self.is_relative else None
+        return Result(value, ratio, self.limit is None or (value if ratio is None else ratio) <= self.limit)
 
 
 # Each kind of row has a rate in Mbit/s, a figure, and for each route the limit of that figure's ratio to rsync.
@@ -90,6 +91,8 @@ def rows_of(pair: str) -> Iterator[Row]:
 
     for kind, (mbit, figure, limits) in KINDS.items():
         yield from (Row(kind, Setting(pair, mbit), route, figure, limit) for route, limit in limits.items())
+    for kind, figure in (("agents-first", Figure.FIRST_S), ("agents-update", Figure.UPDATE_S)):
+        yield Row(kind, Setting(pair, 200), "agents", figure, 1.15, base="fetch")
     yield Row("replicas", Setting(pair, 200, REPLICA_FOLLOWERS), "replicas", Figure.UPDATE_MIB, 0.45)
     if pair != GO:
         crowd = Setting(pair, CROWD_MBIT, CROWD_HOSTS)
