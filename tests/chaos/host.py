@@ -17,6 +17,8 @@ from tests.kit.ports import reserved_address
 HOSTS = ("a", "b", "c")
 DISK_BYTES = 32 << 20
 REPLICA_SPACE = 8 << 20
+# Contents above this size are large. Outside steps/large_contents.py only `fetch_large` has one, and it passes --copy.
+LARGE_BYTES = 2 << 20
 # For operations that may fail: p2p's --stall-timeout, and the time after which the test kills them, as an impatient user would.
 SHORT_PATIENCE, SHORT_WAIT = 0.3, 1
 # The shortest of p2p's fixed timeouts. A failure that took longer may be due to the machine's load, and is retried.
@@ -35,7 +37,8 @@ class Host:
         self.store, self.socket = self.disk / "store", self.folder / "sock"
         self.listen, self.gossip, self.http, self.mirror, self.grants = (reserved_address() for _ in range(5))
         self.env = {"HOME": str(self.folder), "TMPDIR": str(self.folder), "XDG_RUNTIME_DIR": str(self.folder),
-                    "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket), "P2P_CHUNKING": world.setup["cuts"]}
+                    "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket), "P2P_CHUNKING": world.setup["cuts"],
+                    "P2P_TEST_LARGE_BYTES": str(LARGE_BYTES)}
         self.origin, self.agent_options = world.origin, {}
         self.agent = Daemon(self, self._agent_arguments, "an agent with")
         self.full = False

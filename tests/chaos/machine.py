@@ -19,6 +19,7 @@ NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-pr
               "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
 FUSE_PROBE = "import sys; from tests.kit import fuse; sys.exit(fuse.what_is_missing())"
 VETH_PROBE = "PATH=$PATH:/usr/sbin:/sbin ip link add type veth"
+AS_OTHER_USER = ["setpriv", "--reuid=4001", "--regid=4001", "--clear-groups"]
 IPV6_PROBE = "import socket, sys; sys.tracebacklimit = 0; socket.socket(socket.AF_INET6).bind(('::1', 0))"
 
 
@@ -45,11 +46,13 @@ class Machine:
         if not self._supports("network isolation", no_namespaces):
             self._prefix = []
         tested = describe(binary)
+        user_probe = ["ls", "-d", f"{memory_folder() or tempfile.gettempdir()}/."]  # the scenarios' folders are there
         self._abilities = {
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
             "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, *python_command("-c", FUSE_PROBE))),
             "veth": self._supports("lost addresses", no_namespaces or why_not(*self._prefix, "sh", "-c", VETH_PROBE)),
             "ipv6": self._supports("IPv6 addresses", why_not(*self._prefix, *python_command("-c", IPV6_PROBE))),
+            "users": self._supports("other users", no_namespaces or why_not(*self._prefix, *AS_OTHER_USER, *user_probe)),
             "faketime": self._faketime(tested),
             "binaries": {"tested": tested, **self._released()},
         }

@@ -16,7 +16,7 @@ class World:
     def __init__(self, job, setup):
         self.folder = pathlib.Path.cwd()
         self.binaries, self.has_fuse, self.has_tmpfs = job["binaries"], job["fuse"], job["tmpfs"]
-        self.faketime, self.has_veth, self.has_ipv6 = job["faketime"], job["veth"], job["ipv6"]
+        self.faketime, self.has_veth, self.has_ipv6, self.has_users = job["faketime"], job["veth"], job["ipv6"], job["users"]
         self.setup = setup if "released" in self.binaries else {**setup, "mixed": "no"}
         self.older = "released" if self.setup["mixed"] == "yes" else "tested"
         self.members = setup["discovery"] == "members"

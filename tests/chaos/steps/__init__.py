@@ -2,9 +2,9 @@
 
 from tests.chaos.data import ITEMS
 from tests.chaos.steps import (access, addresses, bucket_mounts, busy, changes, copies, crowds, deployments, disk, doubts, fetch,  # noqa: F401
-                               fleet, hostile, idle_lists, imports, messages, mounts, names, objects, older_versions, only_copies, outages,
-                               outcomes, owners, prefixes, privacy, refusals, registries, replicas, rollouts, rules, scrub, second_runs,
-                               store, system_disks, targets, updates, volumes, web, workers)
+                               fleet, hostile, idle_lists, imports, large_contents, messages, mounts, names, objects, older_versions,
+                               only_copies, outages, outcomes, owners, prefixes, privacy, refusals, registries, replicas, rollouts, rules, scrub,
+                               second_runs, store, system_disks, targets, updates, users, volumes, web, workers)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 
