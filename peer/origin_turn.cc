@@ -100,6 +100,10 @@ void OriginTurn::on_complete(Time now) {
   next_beat_ = now;
 }
 
+void OriginTurn::on_incomplete() {
+  if (std::exchange(complete_, false)) tell({self_, kNoSource});
+}
+
 void OriginTurn::on_failed(Time now) {
   reading_ = false;
   retry_at_ = now + kFailedPause;

@@ -66,6 +66,8 @@ class OriginTurn {
   // This peer, or a neighbour, has a chunk that it had not.
   void on_progress(Time now) { progress_ = now; }
   void on_complete(Time now);
+  // It has lost chunks since then, which another peer must now read.
+  void on_incomplete();
   // After StartReading: it came to nothing.
   void on_failed(Time now);
 

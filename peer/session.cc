@@ -253,6 +253,7 @@ bool Session::advance_origin(Time now) {
     turn_->set_missing(swarm_->next_nowhere(0).has_value(), now);
     leases_->update();
   }
+  if (next_look_ == kNever && !swarm_->complete()) turn_->on_incomplete();
   if (take_action_of(*turn_, now)) return true;
 
   auto lease = leases_->poll_message();

@@ -269,6 +269,17 @@ TEST_CASE("Who has all is a source for all, and nobody reads") {
   CHECK(turns.starts == 0);
 }
 
+TEST_CASE("a source that has lost chunks gives the turn to one other host") {
+  Turns turns(12, 4);
+  turns.turn(3).set_missing(false, turns.now);
+  turns.turn(3).on_complete(turns.now);
+  turns.connect_all();
+  turns.run(5s);
+  turns.turn(3).on_incomplete();
+  turns.run(5s);
+  CHECK(turns.readers().size() == 1);
+}
+
 TEST_CASE("a source that is gone leaves no timeout in the past") {
   PeerId source;
   source.bytes[0] = 1;

@@ -100,7 +100,7 @@ class Served(Large):
         targets = [self.first.folder / name for name in "ab"]
         fetches = [self.first.start("fetch", source, "-o", target, "--json") for target in targets]
         for fetch in fetches:
-            fetch.wait_line(fetch.out, lambda line: '"progress"' in line)
+            fetch.wait_line(fetch.out, lambda line: '"progress"' in line or '"waiting"' in line)
         origin.release()
         for fetch, target in zip(fetches, targets):
             self.assertEqual(fetch.wait(), OK, fetch.error_text())
@@ -166,7 +166,16 @@ class Changed(Large):
         self.assertNotIn("changed or removed", "".join(second.start("doctor").out))
         self.assert_peer_gets_all(source)
 
-    def test_so_it_does_in_an_idle_folder_of_many_files(self):
+    @cases((False,), (True,))
+    def test_another_host_reads_the_lost_chunks_from_the_origin_in_its_turn(self, is_noticed):
+        source = self.fetched(URL)
+        (self.first.got / "d/1.bin").unlink()
+        if is_noticed:
+            wait_until(lambda: rows(self.first)[0]["problem"], "the agent notices", self.first.agent)
+        self.fetch(peer := self.host(agent=True), source)
+        self.assertNotIn("peers are not delivering", peer.agent.error_text())
+
+    def test_an_idle_folder_of_many_files_keeps_its_other_chunks_too(self):
         for number in range(100):
             self.put(f"small/{number}", b"x")
         self.first.agent.stop()
