@@ -16,6 +16,7 @@ Result<TargetState> check_target(const TargetCheck& check) {
   Bitfield doubtful(layout.chunk_count());
   std::uint64_t offset = 0;
   std::size_t file = 0;
+  std::optional<std::size_t> touched;  // the first file with another stamp
   for (const p2p::Entry& entry : manifest.entries) {
     if (!entry.is_file()) continue;
     const FileStamp& stamp = state.stamps[file];
@@ -24,6 +25,7 @@ Result<TargetState> check_target(const TargetCheck& check) {
         has_evidence && check.sealed[file].holds(stamp, FileEvidence::Purpose::kKeepOwnFile);
     const bool is_doubtful = check.hashes == kAll || (check.hashes == kChanged && !is_unchanged);
     if (is_lost && state.example.empty()) state.example = files->path_of_file(file);
+    if (!is_unchanged && !touched) touched = file;
 
     if ((is_lost || is_doubtful) && entry.size_bytes > 0) {
       const auto [first, end] = layout.chunks_touching(offset, offset + entry.size_bytes);
@@ -38,7 +40,8 @@ Result<TargetState> check_target(const TargetCheck& check) {
   if ((doubtful -= good).none()) return state;
 
   state.lost |= doubtful;
-  if (state.example.empty()) state.example = files->path_of(doubtful.next_set(0));
+  if (state.example.empty())
+    state.example = touched ? files->path_of_file(*touched) : files->path_of(doubtful.next_set(0));
   if (!has_evidence) return state;
   files->expect(check.sealed);
   state.suspects = files->suspects_in(doubtful);

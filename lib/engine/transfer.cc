@@ -433,6 +433,7 @@ void Transfer::check_target() {
                     : is_known ? kNothing
                                : kChanged};
   for (const auto& consumer : consumers_.all()) consumer->must_verify = false;
+  if (check.hashes != kNothing) net::log_info("verifying " + entry_.title());
   stop_check_ = std::stop_source();
   check.job.stop = stop_check_.get_token();
 
@@ -465,7 +466,8 @@ void Transfer::on_target_checked(TargetCheck::Hashes hashes, Result<TargetState>
                                       : Bitfield(state->lost.size(), true);
   (rest -= state->lost) -= zero_chunks(*entry_.manifest);
   if (rest.none()) return only_copies_.lose(why.message);
-  if (!serves_data(swarm_) || !only_copies_.keep_rest(why)) return only_copies_.leave(why.message);
+  must_check_ = !serves_data(swarm_) || !only_copies_.keep_rest(why);  // if it returns there
+  if (must_check_) return only_copies_.leave(why.message);
 
   if (!entry_.has_damaged_target())
     net::log_info("serving only a part of ", entry_.title(), ": ", why.message);

@@ -90,11 +90,11 @@ Result<Bytes> read_manifest(const fs::path& path, const EntryRecord& record) {
   return Bytes(text.begin(), text.end());
 }
 
-// A change drops an inherited setgid bit, since the service's sandbox refuses any mode with that.
+// It drops an inherited setgid bit, since the service's sandbox refuses any mode with that.
 Status set_permissions(const fs::path& folder, mode_t permissions) {
   struct stat status {};
   if (stat(folder.c_str(), &status) != 0 ||
-      ((status.st_mode & ACCESSPERMS) != permissions && chmod(folder.c_str(), permissions) != 0))
+      ((status.st_mode & ALLPERMS) != permissions && chmod(folder.c_str(), permissions) != 0))
     return system_error("set the mode of", folder, errno);
   return {};
 }

@@ -120,11 +120,11 @@ class OnlyCopy(Sources):
     @cases((URL,), (LINK,))
     def test_a_deleted_target_is_not_listed(self, kind):
         host, (_, source) = self.host(agent=True), self.serve(kind)
-        for delete in (lambda: (host.got / "d/3.bin").unlink(), lambda: shutil.rmtree(host.got)):
-            self.sync(host, "--overwrite", *NONE, source=source)
-            self.assertEqual(len(host.listed()), 1)
-            delete()
-            self.assertEqual(host.listed(), {})
+        self.sync(host, *NONE, source=source)
+        (host.got / "d/3.bin").unlink()
+        wait_until(lambda: [row["problem_kind"] for row in host.listed().values()] == ["damaged"], "the rest is served", host.agent)
+        shutil.rmtree(host.got)
+        self.assertEqual(host.listed(), {})
 
     def host_with_edited_target(self):
         """The edit keeps the file's size and mtime."""
@@ -139,11 +139,11 @@ class OnlyCopy(Sources):
     def test_a_target_that_was_edited_without_a_trace_is_no_source(self):
         self.sync(self.host_with_edited_target(), "--overwrite")
 
-    def test_a_failed_repair_does_not_return_to_a_damaged_target(self):
+    def test_after_a_failed_repair_the_target_still_counts_as_damaged(self):
         host = self.host_with_edited_target()
         self.on_read["d/3.bin"] = lambda request: request.reply(403) or True
         self.assertNotEqual(host.start("fetch", PREFIX, "-o", host.got).wait(), OK)
-        wait_until(lambda: not host.listed(), "the damaged target is no longer listed", host.agent)
+        wait_until(lambda: [row["problem_kind"] for row in host.listed().values()] == ["damaged"], "the rest is served", host.agent)
         self.on_read.clear()
         self.sync(host, "--overwrite")
 
