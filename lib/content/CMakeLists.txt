@@ -28,6 +28,7 @@ add_library(p2p_content STATIC
   private_entries.cc
   repeats.cc
   segments.cc
+  small_reads.cc
   unmatched_patterns.cc
   verified_chunks.cc
   zeros.cc

@@ -16,5 +16,6 @@ p2p_test(
   pasted_link_test.cc
   path_rules_test.cc
   segments_test.cc
+  small_reads_test.cc
   verified_chunks_test.cc
 )

@@ -4,7 +4,7 @@
 #include <cstdlib>
 
 #include "base/transformed.h"
-#include "content/verified_chunks.h"
+#include "content/small_reads.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
@@ -42,15 +42,19 @@ std::shared_ptr<ObjectSource> open_entry(net::Loop& loop, Transfer& transfer) {
   const auto reading = std::make_shared<Consumer>(
       loop, Request{.source = StoredSource(), .demand = Demand::kOnRead, .reads = true}, Events());
   transfer.attach(reading);
-  if (!reading->reader()) {
+  if (!reading->reader() || !transfer.entry().manifest) {
     reading->fail({});
     return nullptr;
   }
+  const auto small = std::make_shared<SmallReads>(transfer.entry().manifest->layout());
   return std::make_shared<ObjectSource>(
       ObjectSource::Kind::kStore,
-      [reader = reading->reader()](std::uint64_t offset, MutableBytes out,
-                                   const std::stop_token& stop) {
-        return BlockingRead(*reader, offset, out).wait(kTapTimeout, stop).value_or(Error{});
+      [small, reader = reading->reader()](std::uint64_t offset, MutableBytes out,
+                                          const std::stop_token& stop) {
+        const auto load = [&](std::uint64_t at, MutableBytes into) -> Status {
+          return BlockingRead(*reader, at, into).wait(kTapTimeout, stop).value_or(Error{});
+        };
+        return small->read(offset, out, load, stop);
       });
 }
 
@@ -65,14 +69,10 @@ Places places_in(std::vector<FileSource> sources, std::multimap<Digest, std::siz
     auto files = FileSet::open(manifest, source.data, FileSet::Mode::kRead);
     if (!files) continue;
 
-    const Layout layout = manifest->layout();
-    const auto verified = std::make_shared<VerifiedChunks>(VerifiedChunks::Config{
-        layout, [manifest](ChunkIndex i) { return manifest->chunk_hashes[i]; }, *std::move(files)});
     const auto reader = std::make_shared<ObjectSource>(
-        ObjectSource::Kind::kStore,
-        [layout, verified](std::uint64_t offset, MutableBytes out, const std::stop_token&) {
-          return read_run(layout, *verified, offset, out);
-        });
+        ObjectSource::Kind::kStore, [read = verified_runs(manifest, *std::move(files))](
+                                        std::uint64_t offset, MutableBytes out,
+                                        const std::stop_token&) { return read(offset, out); });
 
     reader->is_complete = true;
     for (std::uint64_t i = 0, offset = 0; i < source.index->size(); ++i) {

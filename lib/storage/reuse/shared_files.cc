@@ -12,7 +12,7 @@
 #include "content/hash_chunks.h"
 #include "content/private_entries.h"
 #include "content/repeats.h"
-#include "content/verified_chunks.h"
+#include "content/small_reads.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/on_threads.h"
@@ -437,9 +437,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   }
   const Layout layout = manifest->layout();
   const std::vector<std::uint64_t> starts = entry_offsets(*manifest);
-  const auto matches = [&](const ChunkReader& reader, std::size_t entry) {
+  const auto matches = [&](const ReadRun& reader, std::size_t entry) {
     const auto read = [&](std::uint64_t at, MutableBytes out) {
-      return read_run(layout, reader, starts[entry] + at, out).has_value();
+      return reader(starts[entry] + at, out).has_value();
     };
     return has_checksum(entries[entry].size_bytes, read, checksums[entry], stop);
   };
@@ -450,14 +450,16 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   // The smallest file tells whether the ETags are hashes at all.
   const auto smallest = std::ranges::min_element(entries, {}, &Entry::size_bytes) - entries.begin();
   const bool is_known_hash = are_certain && checksums[smallest].parts == 0;
-  if (!is_known_hash && !matches(**files, static_cast<std::size_t>(smallest))) return nullptr;
+  const auto unverified = [&](std::uint64_t at, MutableBytes out) {
+    return read_run(layout, **files, at, out);
+  };
+  if (!is_known_hash && !matches(unverified, static_cast<std::size_t>(smallest))) return nullptr;
 
   if (!hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
                             [&](ChunkIndex i, const Digest& hash) { hashes[i] = hash; }))
     return nullptr;
   // The checksums must be those of the very bytes that were hashed.
-  const VerifiedChunks verified(
-      {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
+  const auto verified = verified_runs(manifest, *std::move(files));
   for_each_index(0, entries.size(), [&](std::size_t i) {
     if (!matches(verified, i)) (*index)[i].key = {};
     return true;

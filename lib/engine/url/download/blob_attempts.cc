@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <future>
 
+#include "content/small_reads.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/url/sync/stored_trees.h"
@@ -17,16 +18,14 @@ ObjectPlaces places_at_target(const std::shared_ptr<const Manifest>& manifest,
                               const std::filesystem::path& path, const origin::Listing& listing) {
   const auto open = [manifest, path] {
     auto opened = FileSet::open(manifest, path, FileSet::Mode::kRead);
-    if (opened) (*opened)->expect_anything();  // so each chunk is verified
-    return opened;
+    return opened ? verified_runs(manifest, *std::move(opened)) : nullptr;
   };
-  const auto files = std::make_shared<std::shared_future<Result<std::unique_ptr<FileSet>>>>(
-      std::async(std::launch::deferred, open));
+  const auto read =
+      std::make_shared<std::shared_future<ReadRun>>(std::async(std::launch::deferred, open));
   const auto source = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kStore,
-      [files, layout = manifest->layout()](std::uint64_t offset, MutableBytes out,
-                                           const std::stop_token&) -> Status {
-        return files->get() ? read_run(layout, **files->get(), offset, out) : Error{};
+      [read](std::uint64_t offset, MutableBytes out, const std::stop_token&) -> Status {
+        return read->get() ? read->get()(offset, out) : Error{};
       });
   source->has_gaps = true;  // its user may have edited some files
   ObjectPlaces places;
