@@ -96,6 +96,7 @@ void OriginTurn::set_missing(bool missing, Time now) {
 
 void OriginTurn::on_complete(Time now) {
   complete_ = true;
+  missing_ = false;
   if (reading_) stop();
   next_beat_ = now;
 }

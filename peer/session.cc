@@ -249,11 +249,11 @@ ChunkIndex Session::next_unread(ChunkIndex from) const {
 bool Session::advance_origin(Time now) {
   if (!leases_) return false;
   if (now >= next_look_) {
-    next_look_ = swarm_->complete() ? kNever : now + kLookInterval;
-    turn_->set_missing(swarm_->next_nowhere(0).has_value(), now);
+    next_look_ = swarm_->is_done() ? kNever : now + kLookInterval;
+    turn_->set_missing(!swarm_->is_done() && swarm_->next_nowhere(0).has_value(), now);
     leases_->update();
   }
-  if (next_look_ == kNever && !swarm_->complete()) turn_->on_incomplete();
+  if (!swarm_->complete()) turn_->on_incomplete();
   if (take_action_of(*turn_, now)) return true;
 
   auto lease = leases_->poll_message();

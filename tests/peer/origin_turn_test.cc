@@ -271,7 +271,6 @@ TEST_CASE("Who has all is a source for all, and nobody reads") {
 
 TEST_CASE("a source that has lost chunks gives the turn to one other host") {
   Turns turns(12, 4);
-  turns.turn(3).set_missing(false, turns.now);
   turns.turn(3).on_complete(turns.now);
   turns.connect_all();
   turns.run(5s);
