@@ -1,6 +1,8 @@
 """With default flags, a large content is written only to its target, and the agent serves it from there."""
 
 import os
+import pathlib
+import re
 import shutil
 import signal
 import unittest
@@ -67,6 +69,18 @@ class Served(Large):
         self.first.restart_agent()
         self.assert_peer_gets_all(source)
         self.assertIn("up to date", self.first.run("fetch", source, "-o", self.first.got).error_text())
+
+    def test_an_update_does_not_read_each_tiny_file_for_each_of_its_neighbours(self):
+        def reads():
+            return int(re.search(r"syscr: (\d+)", pathlib.Path(f"/proc/{self.first.agent.process.pid}/io").read_text())[1])
+
+        for number in range(count := 500):
+            self.put(f"labels/{number}", os.urandom(20))
+        source, before = self.fetched(URL), reads()
+        self.put("labels/10", b"corrected")
+        self.fetch(self.first, source, "--update")
+        self.assert_served_in_place(self.first)
+        self.assertLess(reads() - before, 40 * count)
 
     @BOTH
     def test_an_update_replaces_the_served_version(self, kind):
@@ -262,10 +276,13 @@ class Stored(Large):
         host.start_agent(*self.network_flags, binary=binary, user=AGENT_USER, group=AGENT_USER)
         host.env |= {"XDG_STATE_HOME": str(home / "state"), "HOME": str(home)}
 
-        fetch = host.run("fetch", self.serve(kind)[1], "-o", home / "got", binary=binary, user=USER, group=USER, extra_groups=[AGENT_USER], umask=umask)
+        command = ("fetch", self.serve(kind)[1], "-o", home / "got")
+        as_user = {"binary": binary, "user": USER, "group": USER, "extra_groups": [AGENT_USER], "umask": umask}
+        fetch = host.run(*command, **as_user)
         self.assert_has(home / "got", self.files)
         self.assertEqual(fetch.error_text().count(ADVICE), not is_readable)
         self.assert_served_in_place(host, home / "got") if is_readable else self.assert_stored(host)
+        self.assertNotIn(ADVICE, host.run(*command, "--update", **as_user).error_text())
 
 
 class Limits(Hosts):

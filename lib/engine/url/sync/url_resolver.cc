@@ -5,6 +5,7 @@
 #include "absl/strings/str_join.h"
 #include "content/unmatched_patterns.h"
 #include "engine/access.h"
+#include "engine/large_content.h"
 #include "engine/network.h"
 #include "engine/url/on_demand/listed_object.h"
 #include "engine/url/sync/access_check.h"
@@ -289,9 +290,13 @@ class UrlResolver::Resolution {
           blob.ids, [&](ChunkIndex i) { return !damaged.contains(blob.listing->objects[i].path); });
 
     activity_ = "comparing the target with ";
+    // The advice about an unreadable target waits for a download, which may not be needed.
+    const auto& offer = consumer_->notes.offer;
+    const bool is_offered = offer && can_read_at(*offer, *objects.manifest) &&
+                            consumer_->offers_target_for(*objects.manifest, blob.is_closed);
     role_ = consumer_->wants_only_copy() ? TargetRole::kOnlyCopy
-            : consumer_->offers_target_for(*objects.manifest, blob.is_closed) ? TargetRole::kOffered
-                                                                              : TargetRole::kCopy;
+            : is_offered                 ? TargetRole::kOffered
+                                         : TargetRole::kCopy;
     compare_target(scope_, blob, std::move(objects), role_, !blob.is_alone && !is_complete(blob),
                    [this, blob](const Result<Comparison>& found) {
                      if (!found) return end(found.error());
