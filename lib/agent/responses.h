@@ -83,10 +83,11 @@ struct StatusDetails {
 
 struct FoundContent {
   ContentId id;
-  bool is_blob = false;
+  bool is_blob = false, is_restricted = false;
   friend void json_fields(auto& f, FoundContent& r) {
     f("id", r.id);
     f("blob", r.is_blob);
+    f("restricted", r.is_restricted, Presence::kSparse);
   }
 };
 

@@ -114,7 +114,8 @@ Status on_list(LocalEngine& engine, const ListRequest& request, const Tell& tell
 
 Status on_find(LocalEngine& engine, const FindRequest& request, const Tell& tell) {
   P2P_ASSIGN(const ContentId id, engine.find(request.id, request.user));
-  tell(nlohmann::json(FoundContent{id, engine.report(id)->record.is_blob()}));
+  const engine::EntryRecord record = engine.report(id)->record;
+  tell(nlohmann::json(FoundContent{id, record.is_blob(), record.is_restricted()}));
   return {};
 }
 

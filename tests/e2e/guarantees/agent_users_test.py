@@ -159,6 +159,23 @@ class Open(Users):
         self.ann.run("replicate", self.private_link(), "--copies", 1, "--wait")
         self.bob.run("fetch", "keys", "-o", self.bob.home / "keys")
 
+    def test_replicate_says_when_it_opens_a_content(self):
+        def warning(source):
+            return self.ann.run("replicate", source, "--copies", 1).error_text()
+
+        self.start_agent(user=0)
+        self.shared.agent.stop()
+        self.shared.start_agent(*self.network_flags, "--replica-space", "10MiB", **self.agent_identity)
+        self.assertNotIn("every user", warning(PREFIX + "d/"))
+        self.s3.is_public = False
+        self.log_in(self.ann, "ann").run("fetch", PREFIX, "--store-only")
+        (private,) = set(self.ann.ids()) - set(self.bob.ids())
+        for source in (private, PREFIX):
+            self.assertIn("was read with a login, but every user", warning(source))
+        self.ann.shell("chmod 700 .; mkdir notes; echo plan >notes/today")
+        self.ann.run("seed", self.ann.home / "notes")
+        self.assertIn("was seeded from a closed folder, but every user", warning("notes"))
+
     def test_the_agent_reads_a_path_only_for_a_user_who_can(self):
         self.start_agent(user=0)
         self.ann.shell("mkdir -p closed/inner mixed acl; echo a >closed/inner/file; echo b >mixed/open; echo c >mixed/key; echo d >acl/file; "

@@ -174,7 +174,8 @@ Status check_pins_have_copies(const client::Client& agent, std::set<std::string>
   return usage_error(Cause::kInUse, "this host has the only copy of ",
                      counted(count, "pinned or seeded content"), ": ", absl::StrJoin(*titles, ", "),
                      count > titles->size() ? ", ..." : "",
-                     ". Keep each with `p2p replicate NAME --copies 1 --wait` and drain again, or "
+                     ". Keep each with `p2p replicate NAME --copies 1 --wait`, which opens it to "
+                     "all users of the cluster, and drain again, or "
                      "pass --force to give them up");
 }
 

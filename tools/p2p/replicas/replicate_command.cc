@@ -59,6 +59,7 @@ class UrlRead {
     events.on_complete = [this](const auto&) {
       line_.wipe();
       context_.order.stored = {handle_->content()};
+      if (needed_login()) warn_of_replicated_login(context_.order.name, handle_->content());
       context_.on_read({});
     };
     events.on_failed = [this](const Error& why) { context_.on_read(why); };
@@ -71,6 +72,14 @@ class UrlRead {
   void interrupt() { handle_->interrupt(); }
 
  private:
+  bool needed_login() const {
+    const ContentId id = handle_->content();
+    if (const auto& agent = context_.callee.agent)
+      return client::find_content(*agent, id.hex()).value_or({}).is_restricted;
+    const auto report = context_.callee.local->report(id);
+    return report && report->record.is_restricted();
+  }
+
   const ReadContext context_;
   FetchLine line_;
   std::unique_ptr<engine::Handle> handle_;
@@ -134,12 +143,17 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options,
   return run_order(order, options, job.agent, on_event);
 }
 
-Status warn_if_private(const client::Client& agent, const ContentId& content) {
-  const engine::Request request{.source = engine::StoredSource{content.hex()},
+Status warn_if_private(const client::Client& agent, const std::string& name,
+                       const agent::FoundContent& content) {
+  if (content.is_blob) {
+    if (content.is_restricted) warn_of_replicated_login(name, content.id);
+    return {};
+  }
+  const engine::Request request{.source = engine::StoredSource{content.id.hex()},
                                 .demand = engine::Demand::kManifest};
   const auto found = client::fetch_manifest({request, agent}, nullptr);
   if (found)
-    warn_of_private_replicas(*found->manifest, content);
+    warn_of_private_replicas(*found->manifest, content.id, content.is_restricted);
   else if (found.error().code == ErrorCode::kInterrupted)
     return found.error();
   else
@@ -161,7 +175,7 @@ Result<nlohmann::json> replicate_named(const ReplicateOptions& options,
   order.text = options.source.text;
   if (agent && !options.withdraws()) {
     if (const auto found = client::find_content(*agent, options.source.text)) {
-      if (!found->is_blob) P2P_TRY(warn_if_private(*agent, found->id));
+      P2P_TRY(warn_if_private(*agent, options.source.text, *found));
       order.stored = {found->id};
       order.text.clear();
     } else if (found.error().code != ErrorCode::kUsage) {

@@ -15,16 +15,26 @@ bool has_private_files(const Manifest& manifest) {
          std::ranges::any_of(manifest.archive->entries, is_private);
 }
 
+void warn(const std::string& name, const char* reason, const ContentId& content) {
+  net::log_warn(name, reason,
+                ", but every user of the cluster's agents can fetch its replicas; `p2p replicate ",
+                content.short_hex(),
+                " --copies 0 --purge` takes them out, with an operator's key if the cluster has "
+                "operators, and `p2p cp` copies privately");
+}
+
 }  // namespace
 
-void warn_of_private_replicas(const Manifest& manifest, const ContentId& content) {
+void warn_of_private_replicas(const Manifest& manifest, const ContentId& content,
+                              bool is_restricted) {
   if (has_private_files(manifest))
-    net::log_warn(manifest.name,
-                  " has private files, but every user of the cluster's agents can fetch its "
-                  "replicas; `p2p replicate ",
-                  content.short_hex(),
-                  " --copies 0 --purge` takes them out, with an operator's key if the cluster has "
-                  "operators, and `p2p cp` copies privately");
+    warn(manifest.name, " has private files", content);
+  else if (is_restricted)
+    warn(manifest.name, " was seeded from a closed folder", content);
+}
+
+void warn_of_replicated_login(const std::string& name, const ContentId& content) {
+  warn(name, " was read with a login", content);
 }
 
 }  // namespace p2p::cli
