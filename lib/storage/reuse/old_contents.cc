@@ -60,8 +60,8 @@ Status OldContents::index_groups(const HashJob& job, const std::vector<ByteRuns>
       const std::lock_guard lock(mutex);
       groups_.push_back(entry);
     };
-    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add, Unreadable::kPassedOver,
-                        ranges.empty() ? ByteRuns() : ranges[source]));
+    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add,
+                        Unreadable::kPassedOver, ranges.empty() ? ByteRuns() : ranges[source]));
   }
   sort(groups_);
   return {};
