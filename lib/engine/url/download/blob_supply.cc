@@ -215,11 +215,14 @@ class BlobSupply final : public Supply {
 
   void on_checked() {
     // The repair of a URL without a digest may bring another file than its readers have seen.
+    // The recipient has read nothing: its target gets the new bytes.
     if (entry.proofs && entry.proofs->digests() != blob_.proofs()->digests())
       consumers.fail(
           corrupt_error("the stored copy was corrupt, and the file has since changed on the "
                         "server; run the command again"),
-          [](const Consumer& each) { return each.reader() && each.reader()->was_checked(); });
+          [recipient = download.destination().recipient.get()](const Consumer& each) {
+            return &each != recipient && each.reader() && each.reader()->was_checked();
+          });
     if (const std::string warning = blob_.warning(); !warning.empty())
       for (const auto& consumer : consumers.all())
         consumer->warn(entry.record.name + ": " + warning);
