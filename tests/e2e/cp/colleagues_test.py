@@ -8,7 +8,7 @@ import subprocess
 import time
 import unittest
 
-from tests.e2e.folders.archives import USER, Archives, HostOf, needs_root
+from tests.e2e.folders.archives import Archives, HostOf, needs_root
 from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE
 from tests.kit.hosts import MIB
 from tests.kit.waiting import wait_until

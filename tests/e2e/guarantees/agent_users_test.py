@@ -192,7 +192,8 @@ class Open(Users):
             tag.to_bytes(2, "little") + access.to_bytes(2, "little") + who.to_bytes(4, "little", signed=True) for tag, access, who in entries)
         os.setxattr(self.ann.home / "acl/file", "system.posix_acl_access", acl)
         self.bob.run("seed", self.ann.home / "acl")
-        self.assertEqual({row["source"] for row in self.bob.run("list", "--json").json_lines()}, {str(self.ann.home / name) for name in ("mixed", "acl")})
+        sources = {row["source"] for row in self.bob.run("list", "--json").json_lines()}
+        self.assertEqual(sources, {str(self.ann.home / name) for name in ("mixed", "acl")})
 
 
 if __name__ == "__main__":

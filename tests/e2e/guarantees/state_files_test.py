@@ -71,6 +71,7 @@ FILES = [File(*each) for each in (  # `row` is how its row in docs/formats.md be
 OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
               "manifest with", "manifest of an [archive]", "key `", "keys `", "the blob kind", "a mount's cache", "marker of", "a user's grants",
               "the mirror's second entry",  # images_setup_test
+              "large contents whose target",  # large_test
               "replaced folders",  # placeholders_test
               "the versions of a path",  # user_paths_test
               "a hook's changes", "the state of `--before`",  # applications_test
@@ -206,7 +207,8 @@ class Store(Faults, Setting):
 
     def test_an_unreadable_store_is_not_taken_for_an_empty_one(self):
         (self.machine.store / "contents").chmod(0o300)
-        self.assertRegex(self.attempt("agent", *self.machine._agent_flags).error_text(), "cannot list .*contents: Permission denied")
+        self.machine.restart_agent()  # which sets the folder's mode
+        self.assertLessEqual({self.ids["link"], self.ids["blob"]}, {row["id"] for row in self.machine.run("list", "--json").json_lines()})
 
 
 class Cluster(Faults, Setting):

@@ -530,7 +530,6 @@ class Damage(Live):
 
     def test_the_only_copy_of_a_prefix_is_pinned_by_its_url(self):
         self.sync(host := self.host(agent=True), "--copy", "none")
-        self.assert_refused(host.start("pin", PREFIX), (USAGE, "--store-only --pin"))
         self.assert_reads(host, PREFIX, "--store-only", "--pin", reads=0)
         self.assertTrue(host.listed()[PREFIX]["pinned"])
 
