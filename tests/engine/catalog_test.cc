@@ -238,7 +238,7 @@ TEST_CASE("what was changed while it was checked is not sealed") {
   CHECK(sealed.error().code == ErrorCode::kCorrupt);
 }
 
-TEST_CASE("a content is closed to other users until its manifest shows no private file") {
+TEST_CASE("a content is closed to other users until its record shows that it is open") {
   const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
@@ -256,7 +256,10 @@ TEST_CASE("a content is closed to other users until its manifest shows no privat
   REQUIRE(catalog->make_place(record.content).has_value());
   CHECK(mode_of(place) == 0700);
   REQUIRE(catalog->save_manifest(record.content, encoded).has_value());
-  CHECK(mode_of(place) == (is_private ? 0700 : mode_of(place.parent_path())));
+  CHECK(mode_of(place) == 0700);
+  record.exposure = is_private ? Exposure::kRestricted : Exposure::kOpen;
+  REQUIRE(catalog->save(record).has_value());
+  CHECK(mode_of(place) == (is_private ? 0700 : 0755));
   fs::copy(folder.path() / "source", data, fs::copy_options::recursive);
   REQUIRE(catalog->seal(record, std::make_shared<const Manifest>(manifest)).has_value());
   CHECK(mode_of(data / "a") == 0444);

@@ -131,7 +131,7 @@ TEST_CASE("an update deletes only when asked, and only what the patterns select"
   CHECK(snapshot(target) == snapshot(source));
 }
 
-TEST_CASE("--delete-before deletes nothing if the file system cannot hold the content's names") {
+TEST_CASE("with --delete-before, an update deletes nothing if the content's names collide") {
   const TempFolder temp;
   for (const char* name : {"source/File", "source/file", "target/extra"})
     write_file(temp / name, name);
@@ -145,7 +145,7 @@ TEST_CASE("--delete-before deletes nothing if the file system cannot hold the co
   CHECK(snapshot(temp / "target") == before);
 }
 
-TEST_CASE("--delete-before counts the space of an unfinished download") {
+TEST_CASE("with --delete-before, an update counts the space of an unfinished download") {
   constexpr std::size_t kFileBytes = 3 * 1024 * 1024;
   const TempFolder temp;
   write_file(temp / "source/new", std::string(kFileBytes, 'n'));
