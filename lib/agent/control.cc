@@ -117,6 +117,7 @@ void Control::serve_with_file(const std::string& op, const FileService& service)
 }
 
 void Control::send(net::LineClientId id, Result<nlohmann::json> event) {
+  const bool is_error = !event;
   nlohmann::json line =
       event ? *std::move(event)
             : nlohmann::json{{"event", "error"},
@@ -126,7 +127,7 @@ void Control::send(net::LineClientId id, Result<nlohmann::json> event) {
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
   server_->send(id, dump_exact(line));
-  if (!event || line.at("event") == "done") server_->close(id);
+  if (is_error || line.at("event") == "done") server_->close(id);
 }
 
 }  // namespace p2p::agent

@@ -13,6 +13,7 @@
 #include <map>
 #include <utility>
 
+#include "net/sockets/address.h"
 #include "net/sockets/line_client.h"
 #include "net/sockets/plain_tcp.h"
 #include "net/transport/descriptor_plan.h"
